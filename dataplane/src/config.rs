@@ -323,15 +323,15 @@ impl From<&Session> for SessionEntry {
             encapsulation,
             mtu: mtu.filter(|mtu| *mtu != PoolRoute::MTU_PPPOE),
             s_tag: session.attachment.vlans.has_service_tag(),
-            rate: session.rate,
+            rate: session.effective.rate,
             nat: session.nat,
             extra_blocks: std::array::from_fn(|i| {
                 session.extra_blocks.get(i).map_or(0, |extra| extra.block.first_port)
             }),
             allowed: session.kind.is_allowed(),
-            is_restricted: session.policy.restriction.is_some(),
+            is_restricted: session.effective.restriction.is_some(),
             is_inspected: false,
-            burst: session.policy.burst,
+            burst: session.effective.burst,
             limit: None,
             guaranteed: Rate::default(),
         }

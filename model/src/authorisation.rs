@@ -12,46 +12,77 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-/// The authorisation attributes of a session and its identity in accounting.
+/// The result of a login in which RADIUS has a part.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Authorisation {
+    /// How the servers know the session.
+    pub identity: RadiusIdentity,
+    /// What the server has last said about it.
+    pub answer: RadiusAnswer,
+}
+
+/// The identity of a session in accounting and CoA.
 ///
 /// Servers correlate accounting records by this identity, so it is fixed at login and survives failover. The other
 /// accounting attributes (port, MAC address, Acct-Session-Id) derive from immutable fields of the session.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Authorisation {
+pub struct RadiusIdentity {
     /// User-Name for accounting: the login name, or the server's replacement for it.
     pub username: String,
+    /// An IPoE host's User-Name in the Access-Request, if the server has replaced it.
+    pub login: String,
     /// NAS-IP-Address.
     pub nas_address: Option<Ipv4Addr>,
     /// NAS-Identifier.
     pub nas_identifier: String,
-    /// Whether accounting Start and Stop records are sent.
-    pub is_accounted: bool,
-    /// The terms of the last Access-Accept. Below cluster level 11, a CoA changes them.
-    pub terms: Terms,
-    /// DNS servers; override the pool's.
-    pub dns: Vec<Ipv4Addr>,
-    /// Framed routes: networks behind the subscriber.
-    pub routes: Vec<Ipv4Net>,
-    /// DNS servers for router advertisements and DHCPv6; override the pool's.
-    pub dns_v6: Vec<Ipv6Addr>,
     /// A unique NAS-Port. With `None`, NAS-Port is derived from the session's attachment.
     pub nas_port: Option<u32>,
     /// Identifiers in the operator's format.
     pub station_ids: Option<Box<StationIds>>,
-    /// Settings for a DHCP client; they override the pool's.
-    pub dhcp: Option<DhcpSettings>,
+    /// The Acct-Session-Id of the Access-Request. A new session moves it to its marks, so that no successor inherits it.
+    pub early_id: Option<EarlyId>,
+    /// Whether accounting Start and Stop records are sent.
+    pub is_accounted: bool,
     /// Whether each service has accounting records of its own.
     pub accounts_services: bool,
     /// Whether the line's rates are reported in kbit/s instead of bit/s.
     pub has_line_kbps: bool,
-    /// An IPoE host's User-Name in the Access-Request, if the server has replaced it.
-    pub login: String,
+}
+
+/// The attributes of an Access-Accept that a session keeps. The next Access-Accept replaces them as a whole.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RadiusAnswer {
+    /// The terms. Below cluster level 11, a CoA changes them.
+    pub terms: Terms,
+    /// DNS servers; override the pool's.
+    pub dns: Vec<Ipv4Addr>,
+    /// DNS servers for router advertisements and DHCPv6; override the pool's.
+    pub dns_v6: Vec<Ipv6Addr>,
+    /// Framed routes: networks behind the subscriber.
+    pub routes: Vec<Ipv4Net>,
     /// Framed IPv6 routes.
     pub routes_v6: Vec<Ipv6Net>,
-    /// The Acct-Session-Id of the Access-Request. A new session moves it to its policy, so that no successor inherits it.
-    pub early_id: Option<EarlyId>,
+    /// Settings for a DHCP client; they override the pool's.
+    pub dhcp: Option<DhcpSettings>,
     /// Set if a PPP peer is authenticated again at its Session-Timeout.
     pub rechallenge: Option<Box<Rechallenge>>,
+}
+
+impl From<Terms> for RadiusAnswer {
+    fn from(terms: Terms) -> Self {
+        Self { terms, ..Self::default() }
+    }
+}
+
+/// The meaning of a session's Session-Timeout, in seconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Timeout {
+    /// The server has sent none.
+    None,
+    /// The session ends, or is authenticated again, this long after its start.
+    SinceStart(u32),
+    /// It is the lease time of a DHCP client, whose every renewal asks the server.
+    Lease(u32),
 }
 
 /// The parameters of a PPP peer's next authentication: Termination-Action = RADIUS-Request, RFC 2865 §5.29.
@@ -123,18 +154,11 @@ pub enum LoginResult {
 }
 
 impl Authorisation {
-    /// Returns it with what the server has said in `other`. Its identity in accounting stays.
-    #[must_use]
-    pub fn with_answer_of(&self, other: &Self) -> Self {
-        let Self { terms, dns, routes, routes_v6, dns_v6, dhcp, rechallenge, .. } = other.clone();
-        Self { terms, dns, routes, routes_v6, dns_v6, dhcp, rechallenge, ..self.clone() }
-    }
-
     /// Returns the accounting user name: the one in the authorisation if set, otherwise `login`.
     #[must_use]
     pub fn account<'a>(authorisation: Option<&'a Self>, login: &'a str) -> &'a str {
         authorisation
-            .map(|authorisation| &*authorisation.username)
+            .map(|authorisation| &*authorisation.identity.username)
             .filter(|name| !name.is_empty())
             .unwrap_or(login)
     }
@@ -143,7 +167,7 @@ impl Authorisation {
 /// Rates, timeouts, plan, quota, filters and Class that an Access-Accept gives a session.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Terms {
-    /// Session-Timeout in seconds from the session's start. For a DHCP client, the lease time.
+    /// Session-Timeout in seconds. [`Session::timeout`] says what it means for a session.
     pub session_timeout_s: Option<u32>,
     /// Idle-Timeout: seconds without upstream traffic before the session ends.
     pub idle_timeout_s: Option<u32>,
@@ -237,7 +261,7 @@ pub struct LateAccount {
     /// The session's counters then, which its records leave out.
     pub before: Usage,
     /// The identifiers of a session that has no authorisation.
-    pub identity: Option<Authorisation>,
+    pub identity: Option<RadiusIdentity>,
 }
 
 /// Prefix of every Acct-Session-Id.
@@ -247,7 +271,7 @@ impl Session {
     /// Returns the Acct-Session-Id, which is never reused.
     #[must_use]
     pub fn accounting_id(&self) -> String {
-        match self.policy.early_id {
+        match self.marks.early_id {
             Some(id) => id.to_string(),
             None => format!("{ACCOUNTING_ID_PREFIX}{}-{}", self.started_at.as_secs(), self.id),
         }
@@ -261,7 +285,7 @@ impl Session {
 
     /// Returns its login name, an IPoE host's User-Name if the server has replaced it, and its accounting name.
     pub fn names(&self) -> impl Iterator<Item = &str> {
-        let requested = self.authorisation.as_ref().map(|given| &*given.login);
+        let requested = self.authorisation.as_ref().map(|given| &*given.identity.login);
         let others = requested.into_iter().chain([self.account()]);
         std::iter::once(&*self.username)
             .chain(others.filter(|name| !name.is_empty() && *name != self.username))
@@ -275,10 +299,10 @@ impl Session {
 
     /// Returns the identifiers by which RADIUS servers know it, if any do.
     #[must_use]
-    pub fn radius_identity(&self) -> Option<&Authorisation> {
+    pub fn radius_identity(&self) -> Option<&RadiusIdentity> {
         match &self.authorisation {
-            Some(given) => Some(given),
-            None => self.policy.late_account.as_ref()?.identity.as_ref(),
+            Some(given) => Some(&given.identity),
+            None => self.marks.late_account.as_ref()?.identity.as_ref(),
         }
     }
 
@@ -291,26 +315,32 @@ impl Session {
     /// Returns the time of its Start record.
     #[must_use]
     pub fn accounted_since(&self) -> UnixMs {
-        self.policy.late_account.as_ref().map_or(self.started_at, |late| late.started_at)
+        self.marks.late_account.as_ref().map_or(self.started_at, |late| late.started_at)
     }
 
     /// Returns the part of its counters `total` that its accounting records report.
     #[must_use]
     pub fn accounted_usage(&self, total: Usage) -> Usage {
-        self.policy.late_account.as_ref().map_or(total, |late| total.since(late.before))
+        self.marks.late_account.as_ref().map_or(total, |late| total.since(late.before))
     }
 
     /// Whether its last Access-Accept may stand in for a silent server after it has ended for this reason.
     #[must_use]
     pub fn is_authorised_after(&self, reason: DownReason) -> bool {
-        let has_used_volume = self.policy.is_over_quota && self.quota().is_some();
-        reason != DownReason::QuotaUsedUp && !has_used_volume && !self.policy.is_rejected
+        let has_used_volume = self.marks.is_over_quota && self.quota().is_some();
+        reason != DownReason::QuotaUsedUp && !has_used_volume && !self.marks.is_rejected
     }
 
-    /// Whether RADIUS has given it a Session-Timeout.
+    /// Returns its Session-Timeout, which a CoA changes in the terms of the Access-Accept.
     #[must_use]
-    pub fn has_timeout(&self) -> bool {
-        self.session_timeout_s().is_some()
+    pub fn timeout(&self) -> Timeout {
+        match (self.accepted().and_then(|terms| terms.session_timeout_s), &self.kind) {
+            (None, _) => Timeout::None,
+            (Some(seconds), SessionKind::Dhcp(_)) => Timeout::Lease(seconds),
+            (Some(seconds), SessionKind::Ppp(_) | SessionKind::Static(_)) => {
+                Timeout::SinceStart(seconds)
+            }
+        }
     }
 
     /// Returns the expiry time: the end of the DHCP lease, or of the Session-Timeout for other sessions.
@@ -319,16 +349,19 @@ impl Session {
         if let SessionKind::Dhcp(lease) = &self.kind {
             return Some(lease.expires_at);
         }
-        let given = self.authorisation.as_ref()?;
-        let grace_s = if given.rechallenge.is_some() { Rechallenge::GRACE_S } else { 0 };
-        Some(self.started_at.plus_secs(u64::from(given.terms.session_timeout_s?) + grace_s))
+        if let Some(due) = self.rechallenge_at() {
+            return Some(due.plus_secs(Rechallenge::GRACE_S));
+        }
+        let Timeout::SinceStart(seconds) = self.timeout() else { return None };
+        Some(self.started_at.plus_secs(seconds.into()))
     }
 
     /// Returns when a PPP peer is to be authenticated again.
     #[must_use]
     pub fn rechallenge_at(&self) -> Option<UnixMs> {
-        let given = self.authorisation.as_ref().filter(|given| given.rechallenge.is_some())?;
-        Some(self.started_at.plus_secs(given.terms.session_timeout_s?.into()))
+        self.authorisation.as_ref()?.answer.rechallenge.as_ref()?;
+        let Timeout::SinceStart(seconds) = self.timeout() else { return None };
+        Some(self.started_at.plus_secs(seconds.into()))
     }
 }
 

@@ -3,9 +3,9 @@
 use crate::l2tp::{CallId, TunnelLine};
 use crate::placement::Placement;
 use crate::{
-    Authorisation, Epoch, ExtraBlock, GroupId, Ipv4Net, Ipv4Range, Ipv6Net, MacAddr, NatBlock,
-    NatPool, NodeId, PoolIpv6, PoolOptions, PortId, Relay, Reservation, Revision, Secret,
-    SessionId, SessionIpv6, SessionPolicy, StaticSession, UnixMs, Vlans,
+    Authorisation, Derived, Effective, Epoch, ExtraBlock, GroupId, Ipv4Net, Ipv4Range, Ipv6Net,
+    MacAddr, Marks, NatBlock, NatPool, NodeId, Overrides, PoolIpv6, PoolOptions, PortId, Relay,
+    Reservation, Revision, Secret, SessionId, SessionIpv6, StaticSession, UnixMs, Vlans,
 };
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
@@ -472,20 +472,22 @@ pub struct Session {
     pub address: Ipv4Addr,
     /// The pool that supplied the address.
     pub pool: String,
-    /// Shaping rate in both directions.
-    pub rate: Rate,
     /// CGNAT port block, if the pool uses NAT.
     pub nat: Option<NatBlock>,
     /// When it got `nat`, if that was after its start.
     pub nat_since: Option<UnixMs>,
     /// Further port blocks, which it keeps until it ends.
     pub extra_blocks: Vec<ExtraBlock>,
-    /// Authorisation attributes, if there are any besides address and rate.
+    /// Its identity towards RADIUS and the server's last answer, if RADIUS has had a part in its login.
     pub authorisation: Option<Box<Authorisation>>,
     /// IPv6 state, if the pool has IPv6.
     pub ipv6: Option<Box<SessionIpv6>>,
-    /// Plan, burst and walled garden.
-    pub policy: SessionPolicy,
+    /// What an operator or a CoA has changed.
+    pub overrides: Overrides,
+    /// What has happened to it.
+    pub marks: Marks,
+    /// Its rates, plan and restriction, which the state machine derives.
+    pub effective: Derived<Effective>,
     /// Start time.
     pub started_at: UnixMs,
     /// Revision that created the session.

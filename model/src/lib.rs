@@ -31,6 +31,7 @@ mod routeros_rate;
 mod secret;
 mod served_hosts;
 mod services;
+mod session_parts;
 mod takeover;
 mod terms;
 mod terms_patch;
@@ -43,8 +44,8 @@ pub use addr::{
 };
 pub use api_user::{ApiRole, ApiUser, Totp};
 pub use authorisation::{
-    Authorisation, DhcpSettings, EarlyId, LateAccount, LoginResult, Rechallenge, StationIds, Terms,
-    Usage,
+    Authorisation, DhcpSettings, EarlyId, LateAccount, LoginResult, RadiusAnswer, RadiusIdentity,
+    Rechallenge, StationIds, Terms, Timeout, Usage,
 };
 pub use direction::{Direction, DownAndUp};
 pub use document::{Collection, CollectionLimits, WhenFull};
@@ -71,7 +72,7 @@ pub use permission::{
 pub use placement::{Arrival, Placement};
 pub use plan::{
     Burst, FirstPacketLogin, Plan, PlanSet, PoolOptions, PoolSelection, Quota, Restriction,
-    SessionPolicy, realm_of,
+    realm_of,
 };
 pub use policy::{Ban, BanScope, Ipv4Net, Line, ParseLineError, ParseNetError, StaticSession};
 pub use rate::{
@@ -83,6 +84,7 @@ pub use routeros_rate::RouterOsRateLimit;
 pub use secret::{Secret, SecretOctets};
 pub use served_hosts::ServedHosts;
 pub use services::{Service, ServiceAccount};
+pub use session_parts::{Derived, Effective, Inheritance, Marks, Overrides};
 pub use takeover::{FenceGap, MoveReason};
 pub use terms::{Resolved, Source, Sources, fold_name};
 pub use terms_patch::{TermsPatch, Update};

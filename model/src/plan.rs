@@ -1,9 +1,6 @@
-//! Service plans, and the policy that they give a session.
+//! Service plans, and the options by which a pool chooses and restricts its sessions.
 
-use crate::{
-    DownAndUp, Ipv4Net, KnownNames, LineShare, Rate, ServiceAccount, TermsPatch, UnusableValue,
-    VlanSet,
-};
+use crate::{KnownNames, LineShare, Rate, VlanSet};
 use serde::{Deserialize, Serialize};
 
 /// Peak rates that a subscriber may use for a limited time after a pause. A peak of 0 is no burst.
@@ -259,54 +256,4 @@ impl Restriction {
             Self::NoService => "no_service",
         }
     }
-}
-
-/// The policy of a session. The first five fields are inputs; the state machine derives the others and the session's rate.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SessionPolicy {
-    /// Rates that an operator has set for this session, or below cluster level 11 RADIUS. A CoA ends them in the
-    /// directions that it decides.
-    pub own_rate: DownAndUp<Option<u64>>,
-    /// What CoA-Requests have changed, apart from the Session-Timeout.
-    pub coa: Option<Box<TermsPatch>>,
-    /// The download that preceded the quota from RADIUS, and does not count towards it.
-    pub before_quota_down_bytes: u64,
-    /// The same for the upload.
-    pub before_quota_up_bytes: u64,
-    /// Whether its quota is used up, as the active node has found.
-    pub is_over_quota: bool,
-    /// The plan in effect.
-    pub plan: Option<String>,
-    /// The burst in effect.
-    pub burst: Option<Burst>,
-    /// The plan's filters.
-    pub filters: Vec<String>,
-    /// The customer's routed networks.
-    pub routes: Vec<Ipv4Net>,
-    /// Why it is in the walled garden, if it is.
-    pub restriction: Option<Restriction>,
-    /// The values from RADIUS that it lacks, and that the operator has not explained.
-    pub unusable: Vec<UnusableValue>,
-    /// The networks that should be routed to it, but that another session has.
-    pub withheld_routes: Vec<crate::IpNet>,
-    /// The accounting sessions of its active services.
-    pub service_accounts: Vec<ServiceAccount>,
-    /// How many of those it has had.
-    pub services_opened: u32,
-    /// Its Acct-Session-Id, if the Access-Request had one.
-    pub early_id: Option<crate::EarlyId>,
-    /// Set if its accounting has begun after its login.
-    pub late_account: Option<Box<crate::LateAccount>>,
-    /// When RADIUS has last accepted its DHCP client again.
-    pub reauthorised_at: Option<crate::UnixMs>,
-    /// Whether RADIUS has rejected its DHCP client since, so that only an accept extends or restores it.
-    pub is_rejected: bool,
-    /// When the Session-Timeout of a CoA ends it, unless its DHCP client renews first.
-    pub times_out_at: Option<crate::UnixMs>,
-    /// Its fixed delegated prefix, if that was not available at its start.
-    pub missing_prefix: Option<crate::Ipv6Net>,
-    /// Whether its PPP peer has failed to take the IPv4 address, and has only IPv6.
-    pub has_failed_ipcp: bool,
-    /// The rates that a full shared limit leaves it; 0 is none.
-    pub guaranteed: Option<Rate>,
 }

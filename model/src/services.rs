@@ -137,31 +137,29 @@ impl Session {
         let accounts_services = self
             .authorisation
             .as_ref()
-            .is_some_and(|given| given.is_accounted && given.accounts_services);
+            .is_some_and(|given| given.identity.is_accounted && given.identity.accounts_services);
         if !accounts_services {
             return Default::default();
         }
         let mut active = self.services().to_vec();
-        let policy = &mut self.policy;
+        let marks = &mut self.marks;
         // Services are compared with their parameters, so a change of parameters closes one account and opens another.
-        let closed = policy
-            .service_accounts
-            .extract_if(.., |open| !active.contains(&open.service))
-            .collect();
-        active.retain(|one| policy.service_accounts.iter().all(|open| open.service != *one));
+        let closed =
+            marks.service_accounts.extract_if(.., |open| !active.contains(&open.service)).collect();
+        active.retain(|one| marks.service_accounts.iter().all(|open| open.service != *one));
         let mut opened = Vec::new();
         for service in active {
             // The number identifies the account's records, so it is not reused within a session. 0 stands for the
             // session itself.
-            policy.services_opened = policy.services_opened.saturating_add(1);
+            marks.services_opened = marks.services_opened.saturating_add(1);
             opened.push(ServiceAccount {
-                number: policy.services_opened,
+                number: marks.services_opened,
                 service,
                 started_at: now,
                 before: usage,
             });
         }
-        policy.service_accounts.extend(opened.iter().cloned());
+        marks.service_accounts.extend(opened.iter().cloned());
         [closed, opened]
     }
 }

@@ -1,7 +1,7 @@
 //! Computes what a session gets from what each source has said.
 //!
 //! The sources are stored apart from each other: the pool, the plans, the customer's record, the last Access-Accept
-//! ([`Authorisation::terms`]), CoA-Requests ([`SessionPolicy::coa`](crate::SessionPolicy::coa)) and an operator's rate.
+//! ([`RadiusAnswer`](crate::RadiusAnswer)), CoA-Requests ([`Overrides`](crate::Overrides)) and an operator's rate.
 //!
 //! A session's *terms* are its rates, burst and restriction. A *plan* is a tariff. An *additive service* is a further
 //! plan on top of it, such as a speed boost. An *upload policy* is a plan of which RADIUS has requested the upload rate
@@ -10,8 +10,8 @@
 mod restriction;
 
 use crate::{
-    Authorisation, Burst, Direction, DownAndUp, Plan, PlanSet, Pool, Quota, Rate, Restriction,
-    Service, Session, SessionPolicy, Subscriber, Terms, TermsPatch, UnusableValue,
+    Authorisation, Burst, Direction, DownAndUp, Ipv4Net, Plan, PlanSet, Pool, Quota, Rate,
+    Restriction, Service, Session, Subscriber, Terms, TermsPatch, UnusableValue,
 };
 use ipnet::IpNet;
 use std::borrow::Cow;
@@ -162,7 +162,6 @@ impl<'a> Sources<'a> {
     /// hides weaker sources like any other. `plan` is the plan in effect, with the source that named it.
     fn rate(&self, direction: Direction, plan: Option<(&Plan, Source)>) -> (u64, Source) {
         let Self { session, customer, pool, .. } = *self;
-        let policy = &session.policy;
         let coa = session.coa();
         let of_rate = |rate: Rate| rate.bps(direction);
         let of_terms = |terms: &Terms| terms.bps(direction);
@@ -171,7 +170,7 @@ impl<'a> Sources<'a> {
         // A plan without `over_quota_rate` does not throttle: `restriction` puts the session in the walled garden
         // instead.
         let throttled = match plan {
-            Some((plan, _)) if policy.is_over_quota => plan.over_quota_rate,
+            Some((plan, _)) if session.marks.is_over_quota => plan.over_quota_rate,
             _ => None,
         };
         let by_service = self
@@ -195,7 +194,7 @@ impl<'a> Sources<'a> {
         // The strongest source comes first.
         let candidates = [
             (throttled.map(of_rate), Source::Quota),
-            (policy.own_rate[direction], Source::Session),
+            (session.overrides.own_rate[direction], Source::Session),
             (by_service, Source::Service),
             (by_coa, Source::Coa),
             (accepted.and_then(of_terms), Source::Radius),
@@ -214,7 +213,7 @@ impl<'a> Sources<'a> {
             Source::Line | Source::Quota | Source::Service | Source::Customer => None,
             // Below cluster level 11, rates from RADIUS are stored as the session's own.
             Source::Session => accepted.filter(|terms| !terms.has_rate())?.burst,
-            Source::Coa => self.session.policy.coa.as_ref()?.burst,
+            Source::Coa => self.session.overrides.coa.as_ref()?.burst,
             Source::Radius => accepted?.burst,
             Source::Plan | Source::Pool => plan?.burst,
         }
@@ -306,33 +305,15 @@ impl Burst {
     }
 }
 
-impl SessionPolicy {
-    /// Returns the session's own rates as a pair. A direction that a CoA has taken over has the CoA's rate.
-    #[must_use]
-    pub fn own_rate_pair(&self) -> Option<Rate> {
-        if self.own_rate == DownAndUp::both(None) {
-            return None;
-        }
-        let bps =
-            |direction| self.own_rate[direction].or_else(|| self.coa.as_ref()?.bps(direction));
-        Some(Rate { down_bps: bps(Direction::Down)?, up_bps: bps(Direction::Up)? })
-    }
-
-    /// Gives the session these rates as its own, or takes its own rates away.
-    pub fn set_own_rate(&mut self, rate: Option<Rate>) {
-        self.own_rate = DownAndUp::from_fn(|direction| Some(rate?.bps(direction)));
-    }
-}
-
 impl Session {
     /// Returns the terms of its last Access-Accept.
     pub(crate) fn accepted(&self) -> Option<&Terms> {
-        Some(&self.authorisation.as_ref()?.terms)
+        Some(&self.authorisation.as_ref()?.answer.terms)
     }
 
     /// Returns the sum of its CoAs.
     pub(crate) fn coa(&self) -> Option<&TermsPatch> {
-        self.policy.coa.as_deref()
+        self.overrides.coa.as_deref()
     }
 
     /// Returns the plan that RADIUS has named, and by which message.
@@ -375,12 +356,6 @@ impl Session {
         self.coa().map_or(accepted, |coa| coa.idle_timeout_s.over(accepted)).copied()
     }
 
-    /// Returns its Session-Timeout, which a CoA changes in the terms of the Access-Accept.
-    #[must_use]
-    pub fn session_timeout_s(&self) -> Option<u32> {
-        self.accepted()?.session_timeout_s
-    }
-
     /// Returns the seconds between its interim updates, if RADIUS has set them.
     #[must_use]
     pub fn interim_s(&self) -> Option<u32> {
@@ -405,7 +380,7 @@ impl Session {
     pub fn current_authorisation(&self) -> Option<Box<Authorisation>> {
         let mut authorisation = self.authorisation.clone()?;
         if let Some(coa) = self.coa() {
-            authorisation.terms = authorisation.terms.patched(coa.clone());
+            authorisation.answer.terms = authorisation.answer.terms.patched(coa.clone());
         }
         Some(authorisation)
     }
@@ -419,7 +394,7 @@ impl Session {
 
     /// Returns its filters from RADIUS and from its plan.
     pub fn filters(&self) -> impl Iterator<Item = &String> + '_ {
-        self.radius_filters().iter().chain(&self.policy.filters)
+        self.radius_filters().iter().chain(&self.effective.filters)
     }
 
     /// The shortest IPv4 prefix outside the pools that the data nodes route to a session by themselves.
@@ -427,15 +402,23 @@ impl Session {
 
     /// Returns the networks that RADIUS and its customer's record want routed to it.
     pub fn claimed_routes(&self) -> impl Iterator<Item = IpNet> + '_ {
+        self.claimed_routes_with(&self.effective.routes)
+    }
+
+    /// Returns the networks that it would claim if its customer's record had these.
+    pub fn claimed_routes_with<'a>(
+        &'a self,
+        of_customer: &'a [Ipv4Net],
+    ) -> impl Iterator<Item = IpNet> + 'a {
         let ipv4 =
-            self.authorisation.iter().flat_map(|given| &given.routes).chain(&self.policy.routes);
-        let ipv6 = self.authorisation.iter().flat_map(|given| &given.routes_v6);
+            self.authorisation.iter().flat_map(|given| &given.answer.routes).chain(of_customer);
+        let ipv6 = self.authorisation.iter().flat_map(|given| &given.answer.routes_v6);
         ipv4.copied().map(IpNet::from).chain(ipv6.copied().map(IpNet::from))
     }
 
     /// Returns the networks that are routed to it.
     pub fn routes(&self) -> impl Iterator<Item = IpNet> + '_ {
-        self.claimed_routes().filter(|route| !self.policy.withheld_routes.contains(route))
+        self.claimed_routes().filter(|route| !self.effective.withheld_routes.contains(route))
     }
 
     /// Returns all that it can use as a source: its address, its IPv6 prefixes and its routed networks.

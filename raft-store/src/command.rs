@@ -23,6 +23,7 @@ mod relay;
 mod reply;
 mod request_id;
 mod reservation;
+mod session;
 mod session_op;
 mod session_start;
 mod terms;

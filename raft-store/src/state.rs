@@ -346,11 +346,11 @@ impl State {
         self.hold_ipv6(&session);
         self.index_nas_port(&session);
         // The early id is the Acct-Session-Id that the Access-Request carried before the session existed.
-        if let Some(early_id) = session.policy.early_id {
+        if let Some(early_id) = session.marks.early_id {
             self.by_early_id.insert((early_id, id));
         }
         self.route_claims.insert(&session);
-        self.unusable_counts.add_all(&session.policy.unusable);
+        self.unusable_counts.add_all(&session.effective.unusable);
         self.lease_policies.index_session(&session);
         self.sessions.insert(id, session);
         self.refresh_address(address);
@@ -398,11 +398,11 @@ impl State {
         }
         self.release_ipv6(&session);
         self.unindex_nas_port(&session);
-        if let Some(early_id) = session.policy.early_id {
+        if let Some(early_id) = session.marks.early_id {
             self.by_early_id.remove(&(early_id, id));
         }
         self.route_claims.remove(&session);
-        self.unusable_counts.remove_all(&session.policy.unusable);
+        self.unusable_counts.remove_all(&session.effective.unusable);
         self.lease_policies.unindex_session(&session);
         self.refresh_address(address);
         Some(session)
@@ -419,8 +419,8 @@ impl State {
 
         self.route_claims.remove(&old);
         self.route_claims.insert(session);
-        self.unusable_counts.remove_all(&old.policy.unusable);
-        self.unusable_counts.add_all(&session.policy.unusable);
+        self.unusable_counts.remove_all(&old.effective.unusable);
+        self.unusable_counts.add_all(&session.effective.unusable);
         if old.ipv6 != session.ipv6 {
             self.release_ipv6(&old);
             self.hold_ipv6(session);

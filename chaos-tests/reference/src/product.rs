@@ -196,13 +196,13 @@ impl Product {
         let mut routes: Vec<String> = session.routes().map(|route| route.to_string()).collect();
         routes.sort();
         routes.dedup();
-        let (tree, guaranteed) = (limit_tree(&self.node.state), session.policy.guaranteed);
+        let (tree, guaranteed) = (limit_tree(&self.node.state), session.effective.guaranteed);
         let guaranteed = guaranteed.map_or([0; 2], |rate| [rate.down_bps, rate.up_bps].map(mbps));
         Some(Service {
             pool: session.pool.clone(),
-            rates: [session.rate.down_bps, session.rate.up_bps].map(mbps),
-            plan: session.policy.plan.clone(),
-            restricted_by: session.policy.restriction.map(model::Restriction::label),
+            rates: [session.effective.rate.down_bps, session.effective.rate.up_bps].map(mbps),
+            plan: session.effective.plan.clone(),
+            restricted_by: session.effective.restriction.map(model::Restriction::label),
             routes,
             limit: tree.of_session(session).map(|(limit, _)| (limit.name.clone(), guaranteed)),
         })

@@ -297,7 +297,8 @@ impl Tracer {
 }
 
 fn describe_start(session: &Session) -> String {
-    let Session { id, username, address, pool, rate, .. } = session;
+    let Session { id, username, address, pool, .. } = session;
+    let rate = session.effective.rate;
     let limit = |bps| if bps == 0 { "unlimited".to_owned() } else { config::rate_text(bps) };
     let down = limit(rate.down_bps);
     let up = limit(rate.up_bps);

@@ -247,15 +247,15 @@ fn session_change(old: &Session, new: &Session) -> (String, &'static str) {
         let what = "sessions that get another public address, which ends their open connections";
         return (path(&["pools", &new.pool, "nat", "public"]), what);
     }
-    let place = match new.policy.plan.as_ref().or(old.policy.plan.as_ref()) {
+    let place = match new.effective.plan.as_ref().or(old.effective.plan.as_ref()) {
         Some(plan) => path(&["plans", plan]),
-        None if old.rate != new.rate => path(&["pools", &new.pool]),
+        None if old.effective.rate != new.effective.rate => path(&["pools", &new.pool]),
         None => "walled_garden".to_owned(),
     };
-    let what = match (old.policy.restriction, new.policy.restriction) {
+    let what = match (old.effective.restriction, new.effective.restriction) {
         (None, Some(_)) => "sessions put in the walled garden at once",
         (Some(_), None) => "sessions let out of the walled garden at once",
-        _ if old.rate != new.rate => "sessions whose rate changes at once",
+        _ if old.effective.rate != new.effective.rate => "sessions whose rate changes at once",
         _ => "sessions that get the change at once and keep their rate",
     };
     (place, what)

@@ -136,7 +136,8 @@ fn start_session(state: &mut State, op: raft_store::SessionOp) -> model::Session
 
 /// Returns the login of subscriber `n` with these terms from RADIUS.
 fn radius_login(n: u8, terms: model::Terms) -> raft_store::SessionOp {
-    let authorisation = Some(Box::new(model::Authorisation { terms, ..Default::default() }));
+    let authorisation =
+        Some(Box::new(model::Authorisation { answer: terms.into(), ..Default::default() }));
     let up = raft_store::PppUp::new(host(n), n.into(), format!("user{n}"));
     raft_store::SessionOp::PppUp(raft_store::PppUp { authorisation, ..up })
 }

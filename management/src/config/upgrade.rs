@@ -98,7 +98,7 @@ fn unusable_values(config: &Configuration, state: &State) -> BTreeSet<String> {
     }
     let plans = config.plans_at(state.time());
     for session in sessions(state) {
-        let Some(terms) = session.authorisation.as_ref().map(|given| &given.terms) else {
+        let Some(terms) = session.authorisation.as_ref().map(|given| &given.answer.terms) else {
             continue;
         };
         // The operator has had this session restricted for its values, and it must stay so.

@@ -148,7 +148,7 @@ pub(crate) fn state_name(s: &Session) -> &'static str {
     match s.kind {
         SessionKind::Dhcp(_) | SessionKind::Static(_) if !s.kind.is_allowed() => "disallowed",
         SessionKind::Static(_) if !s.attachment.is_known() => "unseen",
-        _ if s.policy.restriction.is_some() => "restricted",
+        _ if s.effective.restriction.is_some() => "restricted",
         SessionKind::Ppp(_) | SessionKind::Dhcp(_) | SessionKind::Static(_) => "active",
     }
 }
@@ -171,8 +171,8 @@ fn summary(state: &State, member: &Member, s: &Session) -> SubscriberSummary {
         mac_address: s.attachment.mac,
         interface: s.line_name(),
         group: state.group_name(s.group),
-        rate_down: s.rate.down_bps,
-        rate_up: s.rate.up_bps,
+        rate_down: s.effective.rate.down_bps,
+        rate_up: s.effective.rate.up_bps,
         state: state_name(s).into(),
         started_at: s.started_at.as_secs(),
         bytes_in: counters.bytes_up,
@@ -180,8 +180,8 @@ fn summary(state: &State, member: &Member, s: &Session) -> SubscriberSummary {
         bps_in,
         bps_out,
         full_name: state.customer_of(s).and_then(|customer| non_empty(customer.full_name.clone())),
-        plan: s.policy.plan.clone(),
-        restricted: s.policy.restriction.map(|why| why.label().to_owned()),
+        plan: s.effective.plan.clone(),
+        restricted: s.effective.restriction.map(|why| why.label().to_owned()),
     }
 }
 
@@ -215,8 +215,8 @@ pub fn subscriber(
         access_interface: s.line_name(),
         // Sessions are map entries, not net devices.
         ppp_interface: None,
-        rate_down_bps: s.rate.down_bps,
-        rate_up_bps: s.rate.up_bps,
+        rate_down_bps: s.effective.rate.down_bps,
+        rate_up_bps: s.effective.rate.up_bps,
         shaper: serving.shaper,
         overhead_profile: serving.overhead,
         forwarding: serving.forwarding,
@@ -236,15 +236,15 @@ pub fn subscriber(
         node: owner.map(|n| n.name.clone()),
         pool: s.pool.clone(),
         vlan_outer: s.attachment.vlans.outer,
-        plan: s.policy.plan.clone(),
+        plan: s.effective.plan.clone(),
         quality,
         shared_limit: of_session(
             state,
             s,
             serving.limited_by.map(DownAndUp::from).unwrap_or_default(),
         ),
-        restricted: s.policy.restriction.map(|why| why.label().to_owned()),
-        over_quota: s.policy.is_over_quota,
+        restricted: s.effective.restriction.map(|why| why.label().to_owned()),
+        over_quota: s.marks.is_over_quota,
         sources: terms::sources(state, s),
         routes: s.routes().map(|network| network.to_string()).collect(),
         warnings: terms::warnings(state, s),
@@ -266,10 +266,10 @@ pub fn subscriber(
 }
 
 fn authorisation(session: &Session, given: &Authorisation) -> AuthorisationInfo {
-    let terms = &given.terms;
+    let terms = &given.answer.terms;
     AuthorisationInfo {
-        username: given.username.clone(),
-        accounted: given.is_accounted,
+        username: given.identity.username.clone(),
+        accounted: given.identity.is_accounted,
         session_timeout_s: terms.session_timeout_s.filter(|s| *s < u32::MAX),
         timeout_at: terms::timeout_at(session).map(model::UnixMs::as_secs),
         volume: terms::volume(session),
@@ -277,10 +277,11 @@ fn authorisation(session: &Session, given: &Authorisation) -> AuthorisationInfo 
         interim_s: terms.interim_s,
         filters: terms.filters.clone(),
         routes: given
+            .answer
             .routes
             .iter()
             .map(ToString::to_string)
-            .chain(given.routes_v6.iter().map(ToString::to_string))
+            .chain(given.answer.routes_v6.iter().map(ToString::to_string))
             .collect(),
         services: terms.services.iter().map(|service| service.text.clone()).collect(),
     }

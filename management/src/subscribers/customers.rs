@@ -188,7 +188,7 @@ pub async fn session_ids(
 pub async fn restrictions(state: &Arc<State>, name: &str) -> Result<Vec<String>, ApiError> {
     let ids = session_ids(state, [name.to_owned()].into()).await?;
     let mut causes =
-        Vec::from_iter(ids.iter().filter_map(|id| state.session(*id)?.policy.restriction));
+        Vec::from_iter(ids.iter().filter_map(|id| state.session(*id)?.effective.restriction));
     if ids.is_empty()
         && let Some(customer) = state.customer(name)
     {

@@ -78,8 +78,8 @@ fn data(
         ip_address: session.address,
         interface: session.line_name(),
         group: state.group_name(session.group),
-        rate_down: session.rate.down_bps,
-        rate_up: session.rate.up_bps,
+        rate_down: session.effective.rate.down_bps,
+        rate_up: session.effective.rate.up_bps,
         reason: reason.map(str::to_owned),
         mac_address: Some(session.attachment.mac.to_string()),
         circuit_id: Some(session.agent_ids().circuit_id).filter(|id| !id.is_empty()),
@@ -87,8 +87,8 @@ fn data(
             .iter()
             .map(ToString::to_string)
             .collect(),
-        plan: session.policy.plan.clone(),
-        restricted: session.policy.restriction.map(|why| why.label().to_owned()),
+        plan: session.effective.plan.clone(),
+        restricted: session.effective.restriction.map(|why| why.label().to_owned()),
     }
 }
 

@@ -175,7 +175,7 @@ pub(crate) fn of_session(
 ) -> Option<SessionLimit> {
     let tree = limit_tree(state);
     let (limit, matched_by) = tree.of_session(session)?;
-    let guaranteed = session.policy.guaranteed.unwrap_or_default();
+    let guaranteed = session.effective.guaranteed.unwrap_or_default();
     Some(SessionLimit {
         name: limit.name.clone(),
         parents: tree.upwards(limit).skip(1).map(|parent| parent.name.clone()).collect(),

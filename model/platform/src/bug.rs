@@ -51,7 +51,7 @@ pub enum Bug {
     FilterIdKeepsBlock,
     /// A CoA lifts the restriction of a rejected session.
     CoaLiftsReject,
-    /// A rate for one direction fixes the other too.
+    /// A rate for one direction makes the other unlimited.
     OneWayRate,
     /// Two sessions have the same routed network.
     RouteGivenTwice,

@@ -103,7 +103,7 @@ impl Sources<'_> {
             Some(Restriction::Plan)
         } else if pool.options.is_restricted {
             Some(Restriction::Pool)
-        } else if session.policy.is_over_quota && !is_throttled {
+        } else if session.marks.is_over_quota && !is_throttled {
             Some(Restriction::Quota)
         } else if has_unusable {
             Some(Restriction::Unusable)

@@ -169,7 +169,7 @@ fn traffic(session: &Session, at: UnixMs, seconds: u64) -> DownAndUp<u64> {
     // Households differ, and each has busy and quiet moments.
     let mut down_bps =
         usual_bps * (1 + session.id.0 % 5) / 3 * rand::rng().random_range(20..180) / 100;
-    if session.policy.restriction.is_some() {
+    if session.effective.restriction.is_some() {
         down_bps /= 1000;
     }
     let down = down_bps / 8 * seconds;
@@ -275,7 +275,7 @@ fn forward(member: &Member, state: &State, loads: &mut BTreeMap<String, DownAndU
         let path = Vec::from_iter(lowest.into_iter().flat_map(|lowest| limits.upwards(lowest)));
         for limit in &path {
             let demand = demands.entry(&limit.name).or_default();
-            *demand = demand.saturating_add(within(session.rate, wanted));
+            *demand = demand.saturating_add(within(session.effective.rate, wanted));
         }
         offers.push((session, wanted, path));
     }
@@ -296,7 +296,9 @@ fn forward(member: &Member, state: &State, loads: &mut BTreeMap<String, DownAndU
     for (session, wanted, path) in offers {
         let bytes = DownAndUp::from_fn(|direction| {
             let shares = path.iter().map(|limit| loads[&limit.name][direction].share_permille);
-            within(session.rate, wanted)[direction] * u64::from(shares.min().unwrap_or(1000)) / 1000
+            within(session.effective.rate, wanted)[direction]
+                * u64::from(shares.min().unwrap_or(1000))
+                / 1000
         });
         let counters = Counters {
             bytes_down: bytes.down,

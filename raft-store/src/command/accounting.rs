@@ -3,9 +3,7 @@
 use super::field::{Field, message};
 use super::{CommandError, proto};
 use crate::state::{AccountingKey, AccountingRecord, KeptLease, ReturnedBlock, SessionEnd};
-use model::{
-    Authorisation, Ipv4Net, LateAccount, Rechallenge, Service, ServiceAccount, SessionId, Usage,
-};
+use model::{Ipv4Net, LateAccount, Rechallenge, Service, ServiceAccount, SessionId, Usage};
 
 /// Progress of queued accounting records and of running sessions' counters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -40,10 +38,6 @@ impl AccountingUpdate {
     }
 }
 
-message!(Authorisation = Authorisation, "authorisation" {
-    username, nas_address, nas_identifier, is_accounted = accounted, terms, dns, routes, dns_v6, nas_port,
-    station_ids, dhcp, accounts_services, has_line_kbps = line_kbps, login, routes_v6, early_id, rechallenge,
-});
 message!(Rechallenge = Rechallenge, "rechallenge" { is_ms_chap = ms_chap, state, });
 message!(Service = Service, "service" { text, is_cisco = cisco, is_additive = additive, down_bps, up_bps, });
 message!(ServiceAccount = ServiceAccount, "service_account" { number, service, started_at = started_at_ms, before, });

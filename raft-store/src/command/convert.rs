@@ -6,8 +6,8 @@ use crate::state::{JoinToken, NatRecord};
 use model::l2tp::CallId;
 use model::{
     ApiRole, ApiUser, Attachment, DhcpSession, ExtraBlock, Group, Ipv4Range, MacAddr, NatBlock,
-    NatPool, Node, Placement, Pool, PppSession, PppTransport, Rate, ServedHosts, Session,
-    SessionKind, Subscriber, Totp, UnixMs, Vlans,
+    NatPool, Node, Placement, Pool, PppSession, PppTransport, Rate, ServedHosts, SessionKind,
+    Subscriber, Totp, UnixMs, Vlans,
 };
 use std::collections::BTreeSet;
 
@@ -23,10 +23,6 @@ message!(Subscriber = Subscriber, "subscriber" {
     routes, full_name, phone, email, street_address, max_sessions,
 });
 message!(Totp = Totp, "totp" { secret, active, last_step, recovery, });
-message!(Session = Session, "session" {
-    id, group, attachment, kind, username, address, pool, rate, nat, authorisation, ipv6,
-    started_at = started_at_ms, created, modified, extra_blocks, policy, nat_since = nat_since_ms,
-});
 message!(PppSession = PppoeSession, "pppoe_session" {
     transport = sid, local_magic, peer_magic, mtu, mru, agent,
 });

@@ -1,7 +1,9 @@
 //! The operations that a group's owner proposes for its sessions.
 
 use super::{HostUp, LEVEL_SUPPORTED, LeaseGrant, LeaseIpv6, PppUp, TunnelChange};
-use model::{Attachment, Authorisation, DownReason, Epoch, GroupId, NodeId, Rate, SessionId};
+use model::{
+    Attachment, Authorisation, DownReason, Epoch, GroupId, NodeId, RadiusIdentity, Rate, SessionId,
+};
 use std::net::Ipv4Addr;
 
 /// Session operations of one owner, applied in order.
@@ -142,7 +144,7 @@ pub enum SessionOp {
         /// The session.
         session: SessionId,
         /// Its identifiers, without a NAS-Port. A session with an authorisation keeps those of its login.
-        identity: Box<Authorisation>,
+        identity: Box<RadiusIdentity>,
     },
     /// Changes an L2TP tunnel, and ends the sessions of its ended calls.
     Tunnel(TunnelChange),
@@ -159,7 +161,8 @@ impl SessionOp {
         if matches!(self, Self::StartAccounting { .. }) {
             return true;
         }
-        let Some(Authorisation { terms, .. }) = self.authorisation() else { return false };
+        let Some(given) = self.authorisation() else { return false };
+        let terms = &given.answer.terms;
         terms.is_from_server || !terms.filter_groups.is_empty() || !terms.unusable_values.is_empty()
     }
 
@@ -172,8 +175,8 @@ impl SessionOp {
             Self::Reauthorise { authorisation, .. } | Self::SourceUp { authorisation, .. } => {
                 Some(authorisation)
             }
-            Self::StartAccounting { identity, .. } => Some(identity),
-            Self::LeaseRenew { .. }
+            Self::StartAccounting { .. }
+            | Self::LeaseRenew { .. }
             | Self::Down { .. }
             | Self::Decline { .. }
             | Self::StaticSeen { .. }

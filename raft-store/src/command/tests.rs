@@ -154,7 +154,6 @@ fn session(kind: SessionKind) -> Session {
     Session {
         extra_blocks: Vec::new(),
         nat_since: None,
-
         id: SessionId(8193),
         group: GroupId(1),
         attachment: attachment(),
@@ -162,7 +161,6 @@ fn session(kind: SessionKind) -> Session {
         username: "alice@example".to_owned(),
         address: Ipv4Addr::new(100, 64, 0, 5),
         pool: "homes".to_owned(),
-        rate: Rate { down_bps: 5, up_bps: 6 },
         nat: Some(NatBlock {
             public: Ipv4Addr::new(198, 51, 100, 1),
             first_port: 1024,
@@ -173,7 +171,12 @@ fn session(kind: SessionKind) -> Session {
         started_at: UnixMs(1_700_000_000_000),
         created: Revision(2),
         modified: Revision(3),
-        policy: Default::default(),
+        overrides: Default::default(),
+        marks: Default::default(),
+        effective: model::Derived::new(model::Effective {
+            rate: Rate { down_bps: 5, up_bps: 6 },
+            ..Default::default()
+        }),
     }
 }
 
@@ -252,7 +255,7 @@ fn commands() -> Vec<Command> {
     commands.push(batch(SessionOp::SetCallRates { session: SessionId(9), down_bps: 5, up_bps: 6 }));
     commands.push(batch(SessionOp::MarkIpcp { session: SessionId(9), has_failed: true }));
     commands.push(batch(SessionOp::ReturnPortBlock { session: SessionId(9), first_port: 2048 }));
-    let identity = Box::new(model::Authorisation { username: "u".into(), ..Default::default() });
+    let identity = Box::new(model::RadiusIdentity { username: "u".into(), ..Default::default() });
     commands.push(batch(SessionOp::StartAccounting { session: SessionId(9), identity }));
     commands.push(Command::DismissCustomers(vec!["ann".to_owned()]));
     commands.extend([Command::AddPortBlock(SessionId(8193)), change_api_user()]);

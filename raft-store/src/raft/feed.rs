@@ -61,16 +61,16 @@ fn session_size(session: &Session) -> usize {
         }
         SessionKind::Static(_) => 0,
     };
-    let coa = session.policy.coa.as_deref().map_or(0, |coa| size_of_val(coa) + patch_size(coa));
+    let coa = session.overrides.coa.as_deref().map_or(0, |coa| size_of_val(coa) + patch_size(coa));
     let auth = session.authorisation.as_deref().map_or(0, |auth| {
         size_of_val(auth)
-            + auth.username.len()
-            + auth.nas_identifier.len()
-            + terms_size(&auth.terms)
-            + size_of_val(auth.dns.as_slice())
-            + size_of_val(auth.routes.as_slice())
-            + size_of_val(auth.routes_v6.as_slice())
-            + size_of_val(auth.dns_v6.as_slice())
+            + auth.identity.username.len()
+            + auth.identity.nas_identifier.len()
+            + terms_size(&auth.answer.terms)
+            + size_of_val(auth.answer.dns.as_slice())
+            + size_of_val(auth.answer.routes.as_slice())
+            + size_of_val(auth.answer.routes_v6.as_slice())
+            + size_of_val(auth.answer.dns_v6.as_slice())
     });
     let ipv6 = session.ipv6.as_deref().map_or(0, |ipv6| {
         size_of_val(ipv6) + ipv6.pool.len() + ipv6.lease.as_ref().map_or(0, |l| l.duid.len())
@@ -265,19 +265,20 @@ mod tests {
             username: "ann".to_owned(),
             address: [100, 64, 0, 9].into(),
             pool: "p".to_owned(),
-            rate: model::Rate::default(),
             nat: None,
             extra_blocks: Vec::new(),
             nat_since: None,
             authorisation: Some(Box::new(model::Authorisation {
-                terms: model::Terms { class: vec![vec![7; class]], ..Default::default() },
+                answer: model::Terms { class: vec![vec![7; class]], ..Default::default() }.into(),
                 ..Default::default()
             })),
             ipv6: None,
             started_at: UnixMs(0),
             created: Revision(1),
             modified: Revision(1),
-            policy: Default::default(),
+            overrides: Default::default(),
+            marks: Default::default(),
+            effective: Default::default(),
         };
         let of = |class| change_size(&Change::SessionUp(Arc::new(session(class))));
         assert_eq!(of(10_000) - of(0), 10_000);

@@ -21,8 +21,8 @@ use crate::command::{
 };
 use imbl::{OrdMap, OrdSet};
 use model::{
-    Attachment, Authorisation, DownReason, LateAccount, NatBlock, NodeId, ServiceAccount, Session,
-    SessionId, UnixMs, Usage,
+    Attachment, Authorisation, DownReason, LateAccount, NatBlock, NodeId, RadiusAnswer,
+    RadiusIdentity, ServiceAccount, Session, SessionId, UnixMs, Usage,
 };
 use prost::Message as _;
 use std::ops::Bound;
@@ -263,7 +263,7 @@ impl State {
     pub(super) fn queue_start(&mut self, session: &Arc<Session>) {
         if session.is_accounted() {
             let at = session.accounted_since();
-            let services = session.policy.service_accounts.clone();
+            let services = session.marks.service_accounts.clone();
             let record = AccountingRecord::start(at, Arc::clone(session));
             self.queue_services(&record, services);
             self.accounting.add(record, self.level);
@@ -274,10 +274,13 @@ impl State {
     pub(super) fn start_accounting(
         &mut self,
         session: &Session,
-        identity: &Authorisation,
+        identity: &RadiusIdentity,
         effects: &mut Effects,
     ) -> Result<OpReply, Refusal> {
-        check_authorisation(Some(identity))?;
+        check_authorisation(Some(&Authorisation {
+            identity: identity.clone(),
+            answer: RadiusAnswer::default(),
+        }))?;
         if session.is_accounted() {
             return Ok(OpReply::Done);
         }
@@ -291,20 +294,20 @@ impl State {
         let mut new = session.clone();
         if let Some(given) = &mut new.authorisation {
             // The server may know the session from its Access-Request, so the identifiers stay.
-            given.is_accounted = true;
-            given.accounts_services = identity.accounts_services;
+            given.identity.is_accounted = true;
+            given.identity.accounts_services = identity.accounts_services;
         } else {
             let Session { group, attachment, username, .. } = session;
             let port =
                 self.free_nas_port(*group, attachment, &session.agent_ids(), username, false);
-            late.identity = Some(Authorisation {
+            late.identity = Some(RadiusIdentity {
                 is_accounted: true,
                 nas_port: Some(port),
                 ..identity.clone()
             });
         }
         new.update_service_accounts(late.started_at, late.before);
-        new.policy.late_account = Some(Box::new(late));
+        new.marks.late_account = Some(Box::new(late));
 
         if session.authorisation.is_none() {
             self.index_nas_port(&new);
@@ -387,7 +390,7 @@ impl State {
             // Only the first report for a Stop counts, so that no traffic is booked twice.
             let Some(record) = self.accounting.count(key, *usage) else { continue };
             // The Stops of the services carry the session's final counters, so they are queued only now.
-            self.queue_services(&record, record.session.policy.service_accounts.clone());
+            self.queue_services(&record, record.session.marks.service_accounts.clone());
 
             // Lower levels keep no daily usage and no history.
             if self.level < LEVEL_CUSTOMERS {
@@ -499,13 +502,9 @@ impl State {
                 if record.lacks_usage() || self.has_queued_records(session) {
                     return false;
                 }
-                let is_service_stop_queued =
-                    session.policy.service_accounts.iter().any(|account| {
-                        self.has_accounting(&AccountingKey {
-                            service: account.number,
-                            ..record.key()
-                        })
-                    });
+                let is_service_stop_queued = session.marks.service_accounts.iter().any(|account| {
+                    self.has_accounting(&AccountingKey { service: account.number, ..record.key() })
+                });
                 !is_service_stop_queued
             }
         }

@@ -1,8 +1,8 @@
 //! Stores what RADIUS says about a running session: a CoA, or the answer to a later authentication.
 //!
 //! A session's *terms* are its rates, plan (tariff), services, filters, quota and timeouts. From [`LEVEL_SOURCES`] on,
-//! their sources are stored apart: the last Access-Accept in `authorisation`, the sum of the CoAs in `policy.coa`, and
-//! an operator's rate, which overrides both, in `policy.own_rate`. `derive_policy` computes what is in effect. The
+//! their sources are stored apart: the last Access-Accept in `authorisation`, the sum of the CoAs in `overrides.coa`, and
+//! an operator's rate, which overrides both, in `overrides.own_rate`. `derive_policy` computes what is in effect. The
 //! *walled garden* is the restricted access of a login that was rejected or whose attributes were unusable. A
 //! *checkpoint* is the highest counters of a session that the Raft log has stored.
 //!
@@ -13,6 +13,7 @@
 use super::State;
 use super::accounting::check_authorisation;
 use super::apply::Effects;
+use super::plans::with_rate;
 use crate::command::{
     ChangeTerms, LEVEL_EXACT_OWN_RATE, LEVEL_SAFE_DEFAULTS, LEVEL_SOURCES, OpReply, Refusal,
 };
@@ -35,42 +36,41 @@ fn add_coa(session: &mut Session, change: &ChangeTerms, now: UnixMs) {
         && let Some(left_s) = change.session_timeout_s
     {
         let timeout_at = now.plus_secs(left_s.into());
-        session.policy.times_out_at =
+        session.overrides.times_out_at =
             if timeout_at < lease.expires_at { Some(timeout_at) } else { None };
     }
 
     if let Some(given) = &mut session.authorisation {
         // The Session-Timeout is stored with the Access-Accept and not with the CoAs, because it is the lease time too
         // and the next Access-Accept sets it again.
-        let old = given.terms.session_timeout_s;
+        let old = given.answer.terms.session_timeout_s;
         let new = change.session_timeout_s;
         // In the walled garden the timeout is the time of the next login, which only an Access-Accept may postpone.
-        let awaits_next_login = given.terms.result == LoginResult::Rejected
-            || session.policy.restriction == Some(Restriction::Unusable);
-        given.terms.session_timeout_s = match (old, new) {
+        let awaits_next_login = given.answer.terms.result == LoginResult::Rejected
+            || session.effective.restriction == Some(Restriction::Unusable);
+        given.answer.terms.session_timeout_s = match (old, new) {
             (Some(old), Some(new)) if awaits_next_login => Some(old.min(new)),
             _ => new.or(old),
         };
         // Only a test plants this bug, to prove that its checks find it.
         if Bug::CoaLiftsReject.is_planted() {
-            given.terms.result = LoginResult::Accepted;
+            given.answer.terms.result = LoginResult::Accepted;
         }
     }
 
-    let policy = &mut session.policy;
     for direction in [Direction::Down, Direction::Up] {
         if patch.plan.is_change() || patch.bps(direction).is_some() {
-            policy.own_rate[direction] = None;
+            session.overrides.own_rate[direction] = None;
         }
     }
 
     // All of the session's traffic counts towards a quota from a CoA, so the part that `reauthorise` has exempted from
     // an earlier quota is reset.
     if patch.quota.is_some() {
-        policy.before_quota_down_bytes = 0;
-        policy.before_quota_up_bytes = 0;
+        session.marks.before_quota_down_bytes = 0;
+        session.marks.before_quota_up_bytes = 0;
     }
-    policy.coa.get_or_insert_default().add(patch);
+    session.overrides.coa.get_or_insert_default().add(patch);
 }
 
 impl State {
@@ -85,7 +85,7 @@ impl State {
         if self.level >= LEVEL_SOURCES {
             add_coa(&mut new, change, self.time);
             if self.level >= LEVEL_EXACT_OWN_RATE && change.patch.upload_plan.is_some() {
-                new.policy.own_rate.up = None;
+                new.overrides.own_rate.up = None;
             }
         } else {
             self.apply_coa_in_place(&mut new, change)?;
@@ -124,7 +124,7 @@ impl State {
     fn end_own_rate_for_service(&self, old: &Session, new: &mut Session) {
         let mut added = new.services().iter().filter(|service| !old.services().contains(service));
         if added.any(|service| service.is_additive && self.service_has_rate(service)) {
-            new.policy.set_own_rate(None);
+            new.overrides.set_own_rate(None);
         }
     }
 
@@ -135,7 +135,8 @@ impl State {
         change: &ChangeTerms,
     ) -> Result<(), Refusal> {
         let TermsPatch { down_bps, up_bps, .. } = change.patch;
-        let terms = &mut session.authorisation.as_mut().ok_or(Refusal::UnknownSession)?.terms;
+        let terms =
+            &mut session.authorisation.as_mut().ok_or(Refusal::UnknownSession)?.answer.terms;
         *terms = Terms {
             down_bps: None,
             up_bps: None,
@@ -144,7 +145,7 @@ impl State {
             ..terms.patched(change.patch.clone())
         };
 
-        let old = session.policy.own_rate_pair().unwrap_or(session.rate);
+        let old = session.overrides.own_rate_pair().unwrap_or(session.effective.rate);
         if down_bps.is_some() || up_bps.is_some() {
             let rate = Rate {
                 down_bps: down_bps.unwrap_or(old.down_bps),
@@ -152,7 +153,7 @@ impl State {
             };
             Self::set_own_rate(self.level, session, rate);
         } else if change.patch.plan.is_change() {
-            session.policy.set_own_rate(None);
+            session.overrides.set_own_rate(None);
         }
         Ok(())
     }
@@ -173,45 +174,45 @@ impl State {
         let mut new = Session::clone(session);
         // A session that started without a login's attributes has no Access-Accept to replace.
         let old = new.authorisation.as_mut().ok_or(Refusal::UnknownSession)?;
-        let policy = &mut new.policy;
-        let terms = &given.terms;
+        let terms = &given.answer.terms;
 
         if self.level >= LEVEL_SOURCES {
-            let mut repeats_rates = old.terms.has_same_rates(terms);
-            if let Some(coa) = &mut policy.coa {
-                repeats_rates |=
-                    self.level >= LEVEL_EXACT_OWN_RATE && coa.is_repeated_by(&old.terms, terms);
-                coa.forget_changed(&old.terms, terms);
+            let mut repeats_rates = old.answer.terms.has_same_rates(terms);
+            if let Some(coa) = &mut new.overrides.coa {
+                repeats_rates |= self.level >= LEVEL_EXACT_OWN_RATE
+                    && coa.is_repeated_by(&old.answer.terms, terms);
+                coa.forget_changed(&old.answer.terms, terms);
             }
             // An operator's rate lasts only while the server repeats its earlier rates.
             if rate.is_some() || !repeats_rates {
-                policy.set_own_rate(rate);
+                new.overrides.set_own_rate(rate);
             }
             // A changed quota is what is left: the server has subtracted the traffic that it knows of, which is at most
             // the last checkpoint. That traffic must not count a second time.
-            if old.terms.quota != terms.quota {
+            if old.answer.terms.quota != terms.quota {
                 let reported = self.checkpoint(session.id);
-                policy.before_quota_down_bytes = reported.octets_down;
-                policy.before_quota_up_bytes = reported.octets_up;
+                new.marks.before_quota_down_bytes = reported.octets_down;
+                new.marks.before_quota_up_bytes = reported.octets_up;
             }
         } else {
             // Lower levels store the server's rate as the session's own. Without one, the session returns to the rate
             // of its customer or pool.
             let inherited = self.inherited_rate(session);
-            new.rate = rate.or(inherited).unwrap_or(session.rate);
-            policy.set_own_rate(rate);
+            new.effective =
+                with_rate(session, rate.or(inherited).unwrap_or(session.effective.rate));
+            new.overrides.set_own_rate(rate);
         }
 
-        **old = old.with_answer_of(given);
+        old.answer = given.answer.clone();
         // After a reject, a DHCP session is not extended until an accept such as this one.
-        policy.is_rejected = false;
+        new.marks.is_rejected = false;
         if self.level >= LEVEL_SAFE_DEFAULTS && matches!(session.kind, SessionKind::Dhcp(_)) {
-            policy.reauthorised_at = Some(self.time);
+            new.marks.reauthorised_at = Some(self.time);
         }
 
         // The stored Session-Timeout of a PPP session counts from the session's start, but the new one counts from now.
         if matches!(session.kind, SessionKind::Ppp(_))
-            && let Some(timeout_s) = &mut old.terms.session_timeout_s
+            && let Some(timeout_s) = &mut old.answer.terms.session_timeout_s
         {
             let online_s = self.time.0.saturating_sub(session.started_at.0).div_ceil(1000);
             *timeout_s = timeout_s.saturating_add(u32::try_from(online_s).unwrap_or(u32::MAX));
@@ -234,17 +235,17 @@ impl State {
             // A DHCP session is authorised again if it has a Session-Timeout.
             if matches!(session.kind, SessionKind::Dhcp(_))
                 && let Some(given) = &mut new.authorisation
-                && given.terms.session_timeout_s.is_some()
-                && let Some(rate) = session.policy.own_rate_pair()
+                && given.answer.terms.session_timeout_s.is_some()
+                && let Some(rate) = session.overrides.own_rate_pair()
             {
-                given.terms.down_bps = Some(rate.down_bps);
-                given.terms.up_bps = Some(rate.up_bps);
-                new.policy.set_own_rate(None);
+                given.answer.terms.down_bps = Some(rate.down_bps);
+                given.answer.terms.up_bps = Some(rate.up_bps);
+                new.overrides.set_own_rate(None);
             }
-            if new.policy.plan.is_none()
-                && self.resolve(&new).is_some_and(|terms| terms.rate != new.rate)
+            if new.effective.plan.is_none()
+                && self.resolve(&new).is_some_and(|terms| terms.rate != new.effective.rate)
             {
-                new.policy.set_own_rate(Some(new.rate));
+                new.overrides.set_own_rate(Some(new.effective.rate));
             }
             if new != *session {
                 self.sessions.insert(session.id, Arc::new(new));

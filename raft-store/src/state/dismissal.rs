@@ -14,7 +14,7 @@ fn is_admitted_locally(session: &Session) -> bool {
     let authorisation = session.authorisation.as_ref();
     match session.kind {
         // A session from before level 15 does not say who has admitted it. If it was RADIUS, its router dials in again.
-        SessionKind::Ppp(_) => authorisation.is_none_or(|given| !given.terms.is_from_server),
+        SessionKind::Ppp(_) => authorisation.is_none_or(|given| !given.answer.terms.is_from_server),
         SessionKind::Dhcp(_) => authorisation.is_none(),
         // An operator or RADIUS has admitted it by its address.
         SessionKind::Static(_) => false,

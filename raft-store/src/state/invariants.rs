@@ -118,11 +118,11 @@ impl State {
         let attachments = self.sessions().map(|s| (s.group, s.attachment, s.id));
         check_set("by_attachment", &self.by_attachment, attachments)?;
         // An early id is an Acct-Session-Id that was chosen for the Access-Request, before the session had an id.
-        check_set("by_early_id", &self.by_early_id, self.per_session(|s| s.policy.early_id))?;
+        check_set("by_early_id", &self.by_early_id, self.per_session(|s| s.marks.early_id))?;
 
         let mut unusable_counts = super::Counts::default();
         for session in self.sessions() {
-            unusable_counts.add_all(&session.policy.unusable);
+            unusable_counts.add_all(&session.effective.unusable);
         }
         check_index("unusable_counts", unusable_counts == self.unusable_counts)?;
 

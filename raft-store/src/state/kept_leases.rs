@@ -144,14 +144,14 @@ impl State {
         if let Some(session) =
             self.session_by_address(address).filter(|s| s.group == group).cloned()
         {
-            return Ok(self.change(&session, effects, |new| new.policy.is_rejected = true));
+            return Ok(self.change(&session, effects, |new| new.marks.is_rejected = true));
         }
 
         let kept = self.kept_leases.by_address.get_mut(&address).ok_or(Refusal::UnknownSession)?;
         if kept.session.group != group {
             return Err(Refusal::UnknownSession);
         }
-        Arc::make_mut(&mut kept.session).policy.is_rejected = true;
+        Arc::make_mut(&mut kept.session).marks.is_rejected = true;
         Ok(OpReply::Done)
     }
 

@@ -14,8 +14,8 @@ use crate::command::{
     LEVEL_EXACT_OWN_RATE, LEVEL_PLANS, LEVEL_SOURCES, OpReply, Refusal, own_rate_of_pair,
 };
 use model::{
-    Authorisation, GroupId, Plan, PlanSet, Rate, Resolved, Restriction, Session, SessionId, Source,
-    Sources, Subscriber,
+    Authorisation, Derived, Effective, GroupId, Plan, PlanSet, Rate, Resolved, Restriction,
+    Session, SessionId, Source, Sources, Subscriber,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,6 +26,12 @@ pub(super) struct Outdated {
     pub(super) is_all: bool,
     pub(super) customers: BTreeSet<String>,
     pub(super) sessions: BTreeSet<SessionId>,
+}
+
+/// Returns a session's effective terms with another rate. Below [`LEVEL_SOURCES`] the rate is not always derived, so a
+/// command must set it.
+pub(super) fn with_rate(session: &Session, rate: Rate) -> Derived<Effective> {
+    Derived::new(Effective { rate, ..Effective::clone(&session.effective) })
 }
 
 impl State {
@@ -42,7 +48,7 @@ impl State {
         authorisation: Option<&Authorisation>,
         user: Option<&Subscriber>,
     ) -> Option<&Plan> {
-        let framed = authorisation.and_then(|given| given.terms.plan.as_deref());
+        let framed = authorisation.and_then(|given| given.answer.terms.plan.as_deref());
         [framed, user.map(|user| &*user.plan)]
             .into_iter()
             .flatten()
@@ -83,7 +89,9 @@ impl State {
         };
         let sessions: Vec<_> = self.sessions().filter(has_no_service).cloned().collect();
         for session in sessions {
-            self.change(&session, effects, |new| new.policy.set_own_rate(Some(session.rate)));
+            self.change(&session, effects, |new| {
+                new.overrides.set_own_rate(Some(session.effective.rate))
+            });
         }
     }
 
@@ -183,7 +191,7 @@ impl State {
         Some(Sources { session, customer, is_restricted, pool, plans: &self.plans })
     }
 
-    /// Sets the derived part of a session's policy, and its rate.
+    /// Computes a session's effective terms from its inputs.
     pub(super) fn derive_policy(&self, session: &mut Session) {
         // At a cluster level without plans there is nothing to derive, and the session keeps the rate of its login.
         let Some(sources) = self.sources(session) else { return };
@@ -202,38 +210,38 @@ impl State {
         }
 
         // Below `LEVEL_SOURCES`, a session without a plan keeps the rate that its customer or pool had at the login.
-        // The rate still changes if the session has just lost its plan (`policy.plan` is the previous one), or has a
+        // The rate still changes if the session has just lost its plan (`effective.plan` is the previous one), or has a
         // rate of its own.
         let keeps_rate = self.level < LEVEL_SOURCES
             && plan.is_none()
-            && session.policy.plan.is_none()
+            && session.effective.plan.is_none()
             && rate_sources.down != Source::Session;
-        if !keeps_rate {
-            session.rate = rate;
-        }
+        let rate = if keeps_rate { session.effective.rate } else { rate };
 
-        let policy = &mut session.policy;
-        policy.plan = plan;
-        policy.filters = filters;
-        policy.routes = routes;
-        policy.burst = burst;
-        policy.guaranteed = guaranteed;
-        policy.restriction = restriction;
-        policy.unusable = unusable;
-        // A network is routed to only one session. Those that another session or the cluster has are withheld. This
-        // comes last, because it reads the new `routes`.
-        session.policy.withheld_routes = self.withheld_routes(session);
+        // A network is routed to only one session. Those that another session or the cluster has are withheld.
+        let withheld_routes = self.withheld_routes(session, &routes);
+        session.effective = Derived::new(Effective {
+            rate,
+            plan,
+            burst,
+            guaranteed,
+            filters,
+            routes,
+            withheld_routes,
+            restriction,
+            unusable,
+        });
     }
 
     /// Gives a session rates that override its plan's.
     pub(super) fn set_own_rate(level: u32, session: &mut Session, rate: Rate) {
-        session.rate = rate;
-        let policy = &mut session.policy;
+        let overrides = &mut session.overrides;
         if level >= LEVEL_EXACT_OWN_RATE {
-            policy.set_own_rate(Some(rate));
+            overrides.set_own_rate(Some(rate));
         } else if level >= LEVEL_PLANS {
-            policy.own_rate = own_rate_of_pair(Some(rate), policy.coa.as_deref());
+            overrides.own_rate = own_rate_of_pair(Some(rate), overrides.coa.as_deref());
         }
+        session.effective = with_rate(session, rate);
     }
 
     /// Returns the rate of a session's customer, or else of its pool.
@@ -247,12 +255,12 @@ impl State {
     pub(super) fn mark_own_rates(&mut self) {
         let with_own_rate: Vec<Arc<Session>> = self
             .sessions()
-            .filter(|session| self.inherited_rate(session) != Some(session.rate))
+            .filter(|session| self.inherited_rate(session) != Some(session.effective.rate))
             .cloned()
             .collect();
         for mut session in with_own_rate {
-            let rate = session.rate;
-            Arc::make_mut(&mut session).policy.set_own_rate(Some(rate));
+            let rate = session.effective.rate;
+            Arc::make_mut(&mut session).overrides.set_own_rate(Some(rate));
             self.sessions.insert(session.id, session);
         }
     }
@@ -265,8 +273,8 @@ impl State {
         effects: &mut Effects,
     ) -> Result<OpReply, Refusal> {
         let session = Arc::clone(self.group_session(group, id)?);
-        if session.policy.is_over_quota != is_used_up {
-            self.change(&session, effects, |new| new.policy.is_over_quota = is_used_up);
+        if session.marks.is_over_quota != is_used_up {
+            self.change(&session, effects, |new| new.marks.is_over_quota = is_used_up);
         }
         Ok(OpReply::Done)
     }

@@ -150,7 +150,7 @@ impl State {
         effects: &mut Effects,
     ) -> Result<OpReply, Refusal> {
         check_authorisation(Some(authorisation))?;
-        check_name(&authorisation.username, "the user name")?;
+        check_name(&authorisation.identity.username, "the user name")?;
         let fixed = bound_to(attachment);
         check_fixed(&fixed)?;
         let pool = self.ipoe_pool_of(address).ok_or(Refusal::AddressOutsidePool)?.name.clone();
@@ -159,7 +159,7 @@ impl State {
             group,
             attachment,
             kind: SessionKind::Static(fixed),
-            username: &authorisation.username,
+            username: &authorisation.identity.username,
             // Any rate from RADIUS is part of the authorisation.
             rate: None,
             address: Some(address),

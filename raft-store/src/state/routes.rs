@@ -16,7 +16,7 @@ use platform::Bug;
 pub(super) struct RouteClaims(OrdSet<(IpNet, bool, SessionId)>);
 
 fn claims(session: &Session) -> impl Iterator<Item = (IpNet, bool, SessionId)> + '_ {
-    let is_withheld = |route: &IpNet| session.policy.withheld_routes.contains(route);
+    let is_withheld = |route: &IpNet| session.effective.withheld_routes.contains(route);
     session.claimed_routes().map(move |route| (route, is_withheld(&route), session.id))
 }
 
@@ -61,12 +61,16 @@ impl State {
     }
 
     /// Returns those of a session's networks that another session or the cluster has.
-    pub(super) fn withheld_routes(&self, session: &Session) -> Vec<IpNet> {
+    pub(super) fn withheld_routes(
+        &self,
+        session: &Session,
+        of_customer: &[model::Ipv4Net],
+    ) -> Vec<IpNet> {
         if self.level < LEVEL_SOURCES || Bug::RouteGivenTwice.is_planted() {
             return Vec::new();
         }
         session
-            .claimed_routes()
+            .claimed_routes_with(of_customer)
             .filter(|route| self.is_route_taken(*route, session) || self.overlaps_cluster(*route))
             .collect()
     }

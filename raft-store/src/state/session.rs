@@ -16,9 +16,9 @@ use crate::command::{
     SessionBatch, SessionOp,
 };
 use model::{
-    Attachment, Authorisation, DhcpClient, DhcpSession, DownReason, GroupId, Ipv6Request,
-    PppSession, PppTransport, Rate, Revision, Session, SessionId, SessionKind, Source, Subscriber,
-    UnixMs,
+    Attachment, Authorisation, Derived, DhcpClient, DhcpSession, DownReason, Effective, GroupId,
+    Ipv6Request, Marks, Overrides, PppSession, PppTransport, RadiusIdentity, Rate, Revision,
+    Session, SessionId, SessionKind, Source, Subscriber, Timeout, UnixMs,
 };
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -69,9 +69,12 @@ fn authorisation_changed(
     }
     let Some(given) = authorisation else { return false };
     // A session stores the Acct-Session-Id in its policy, so the stored authorisation has none.
-    let as_stored = Authorisation { early_id: None, ..given.clone() };
+    let as_stored = Authorisation {
+        identity: RadiusIdentity { early_id: None, ..given.identity.clone() },
+        answer: given.answer.clone(),
+    };
     session.authorisation.as_deref() != Some(&as_stored)
-        || rate.is_some_and(|rate| rate != session.rate)
+        || rate.is_some_and(|rate| rate != session.effective.rate)
 }
 
 impl State {
@@ -170,7 +173,7 @@ impl State {
             }
             SessionOp::MarkIpcp { session, has_failed } => {
                 let session = Arc::clone(self.group_session(group, *session)?);
-                Ok(self.change(&session, effects, |new| new.policy.has_failed_ipcp = *has_failed))
+                Ok(self.change(&session, effects, |new| new.marks.has_failed_ipcp = *has_failed))
             }
             SessionOp::ReturnPortBlock { session, first_port } => {
                 let session = Arc::clone(self.group_session(group, *session)?);
@@ -379,7 +382,7 @@ impl State {
     pub fn is_accept_outdated(&self, session: &Session) -> bool {
         let is_authorised_lease =
             matches!(session.kind, SessionKind::Dhcp(_)) && session.authorisation.is_some();
-        let accepted_at = session.policy.reauthorised_at.unwrap_or(session.started_at);
+        let accepted_at = session.marks.reauthorised_at.unwrap_or(session.started_at);
         self.level >= LEVEL_SAFE_DEFAULTS
             && is_authorised_lease
             && self.time >= accepted_at.plus_secs(ACCEPT_VALID_S)
@@ -388,7 +391,7 @@ impl State {
     /// Returns whether RADIUS must be asked before a lease is extended.
     #[must_use]
     pub fn renewal_needs_radius(&self, session: &Session) -> bool {
-        session.has_timeout() || self.is_accept_outdated(session)
+        session.timeout() != Timeout::None || self.is_accept_outdated(session)
     }
 
     pub(super) fn lease_end(&self, lease_s: u32) -> Result<UnixMs, Refusal> {
@@ -444,7 +447,8 @@ impl State {
 
         // An own rate overrides the plan's. The rate that an operator has set for a reserved address counts as the own
         // rate only if neither the request nor RADIUS sets one.
-        let has_radius_rate = draft.authorisation.is_some_and(|given| given.terms.has_rate());
+        let has_radius_rate =
+            draft.authorisation.is_some_and(|given| given.answer.terms.has_rate());
         let own_rate = if draft.rate.is_some() || has_radius_rate {
             draft.rate
         } else {
@@ -470,7 +474,6 @@ impl State {
             username: draft.username.to_owned(),
             address,
             pool: pool.name.clone(),
-            rate,
             nat,
             extra_blocks: Vec::new(),
             nat_since: None,
@@ -479,12 +482,14 @@ impl State {
             started_at: self.time,
             created: effects.revision,
             modified: effects.revision,
-            policy: model::SessionPolicy { missing_prefix, ..Default::default() },
+            overrides: Overrides::default(),
+            marks: Marks { missing_prefix, ..Marks::default() },
+            effective: Derived::new(Effective { rate, ..Effective::default() }),
         };
-        // `early_id` is the Acct-Session-Id of the Access-Request. It moves to the policy, so that no later session
+        // `early_id` is the Acct-Session-Id of the Access-Request. It moves to the marks, so that no later session
         // inherits it with the authorisation.
         if let Some(given) = &mut session.authorisation {
-            session.policy.early_id = given.early_id.take();
+            session.marks.early_id = given.identity.early_id.take();
         }
         if let Some(rate) = own_rate {
             Self::set_own_rate(self.level, &mut session, rate);
@@ -539,7 +544,7 @@ impl State {
             new.kind = SessionKind::Dhcp(DhcpSession { expires_at, disallowed, ..lease });
             new.ipv6 = ipv6;
             // The Session-Timeout of a RADIUS CoA ends a DHCP session only if its client does not renew first.
-            new.policy.times_out_at = None;
+            new.overrides.times_out_at = None;
         })
     }
 
@@ -618,13 +623,13 @@ impl State {
         // CoA's rate is forgotten instead.
         let sources = self.resolve(&new).map(|terms| terms.rate_sources);
         if let Some(sources) = sources
-            && let Some(coa) = &mut new.policy.coa
+            && let Some(coa) = &mut new.overrides.coa
         {
             if sources.down == Source::Service {
-                new.policy.own_rate.down = coa.down_bps.take();
+                new.overrides.own_rate.down = coa.down_bps.take();
             }
             if sources.up == Source::Service {
-                new.policy.own_rate.up = coa.up_bps.take();
+                new.overrides.own_rate.up = coa.up_bps.take();
             }
         }
         self.change(&session, effects, |session| *session = new);
@@ -638,7 +643,7 @@ impl State {
     ) -> Result<(), Refusal> {
         let session = self.session(id).map(Arc::clone).ok_or(Refusal::UnknownSession)?;
         self.change(&session, effects, |session| {
-            session.policy.own_rate = model::DownAndUp::both(None)
+            session.overrides.own_rate = model::DownAndUp::both(None)
         });
         Ok(())
     }

@@ -61,8 +61,8 @@ fn assert_sessions(state: &State) {
 
     let alice = state.session_by_pppoe(GroupId(1), 1).unwrap();
     assert_eq!(alice.username, "alice");
-    assert_eq!(alice.rate, Rate { down_bps: 50_000_000, up_bps: 10_000_000 });
-    assert_eq!(alice.authorisation.as_ref().unwrap().nas_port, Some(7));
+    assert_eq!(alice.effective.rate, Rate { down_bps: 50_000_000, up_bps: 10_000_000 });
+    assert_eq!(alice.authorisation.as_ref().unwrap().identity.nas_port, Some(7));
     assert_eq!(state.session_by_nat(Ipv4Addr::new(198, 51, 100, 2), 30_720), Some(alice));
     assert_eq!(state.nat_usage("ppp").unwrap().used, 2);
     assert_eq!(state.session_by_ipv6("2001:db8:7000:3ff::1".parse().unwrap()), Some(alice));
@@ -95,7 +95,7 @@ fn assert_daemon(state: &State) {
     let names: Vec<_> = state.sessions().map(|session| &*session.username).collect();
     assert_eq!(names, ["user0@dev", "02:00:00:00:00:01", "02:00:00:00:00:03"]);
     let first = state.session_by_nat(Ipv4Addr::new(198, 51, 100, 2), 25_600).unwrap();
-    assert_eq!(first.rate, Rate { down_bps: 150_000_000, up_bps: 20_000_000 });
+    assert_eq!(first.effective.rate, Rate { down_bps: 150_000_000, up_bps: 20_000_000 });
     assert_eq!(Vec::from_iter(first.routes().map(|net| net.to_string())), ["192.0.2.64/28"]);
     assert_eq!(state.session_by_ipv6("2001:db8:17c:aca9::1".parse().unwrap()), Some(first));
     assert_eq!(state.past_sessions_of("user2@dev").count(), 1);
@@ -107,7 +107,7 @@ fn assert_daemon_0_4(state: &State) {
     let names: Vec<_> = state.sessions().map(|session| &*session.username).collect();
     assert_eq!(names, ["user0@dev", "02:00:00:00:00:01", "02:00:00:00:00:03"]);
     let first = state.sessions().next().unwrap();
-    assert_eq!(first.rate, Rate { down_bps: 150_000_000, up_bps: 20_000_000 });
+    assert_eq!(first.effective.rate, Rate { down_bps: 150_000_000, up_bps: 20_000_000 });
     assert_eq!(state.past_sessions_of("user2@dev").count(), 1);
     for name in ["alice", "carol"] {
         assert_eq!(state.subscriber(name).unwrap().password.expose(), "pw");
@@ -117,7 +117,7 @@ fn assert_daemon_0_4(state: &State) {
 
 /// Checks the `daemon-0.5` fixture, above all the fields of level 14.
 fn assert_daemon_0_5(state: &State) {
-    let rates = Vec::from_iter(state.sessions().map(|s| (&*s.username, s.rate.down_bps)));
+    let rates = Vec::from_iter(state.sessions().map(|s| (&*s.username, s.effective.rate.down_bps)));
     let want =
         [("user0@dev", 150_000_000), ("02:00:00:00:00:01", 30_000_000), ("02:00:00:00:00:03", 0)];
     assert_eq!(rates, want);

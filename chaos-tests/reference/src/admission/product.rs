@@ -244,7 +244,7 @@ impl Product {
         let delegated = self.node.hosts[router].delegated_address();
         Some(Service {
             is_customers: fold_name(session.account()) == user_name(customer)
-                && session.rate.down_bps == u64::from(DOWN_BPS),
+                && session.effective.rate.down_bps == u64::from(DOWN_BPS),
             has_fixed_address: session.address == fixed_address(customer, self.access(router)),
             has_fixed_prefix: delegated.is_some_and(|own| fixed_prefix(customer).contains(own)),
         })

@@ -52,7 +52,7 @@ impl AliasMembers {
     ) -> impl Iterator<Item = &'a Arc<Session>> {
         self.digests.iter().filter_map(|(id, old)| {
             let session =
-                state.session(*id).filter(|session| session.policy.restriction.is_some())?;
+                state.session(*id).filter(|session| session.effective.restriction.is_some())?;
             let is_same_subscriber = old.addresses == hash(session.networks());
             if is_same_subscriber && old.filters != hash(session.filters()) {
                 Some(session)

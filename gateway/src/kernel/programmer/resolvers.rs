@@ -16,8 +16,8 @@ pub(super) struct Resolvers(BTreeSet<IpAddr>);
 /// Returns the servers that RADIUS has given to a session.
 fn from_radius(session: &Session) -> impl Iterator<Item = IpAddr> {
     session.authorisation.iter().flat_map(|given| {
-        let ipv4 = given.dns.iter().copied().map(IpAddr::V4);
-        ipv4.chain(given.dns_v6.iter().copied().map(IpAddr::V6))
+        let ipv4 = given.answer.dns.iter().copied().map(IpAddr::V4);
+        ipv4.chain(given.answer.dns_v6.iter().copied().map(IpAddr::V6))
     })
 }
 

@@ -106,7 +106,7 @@ impl InstalledLimits {
     /// Returns a session's entry, with its limit and its guaranteed rates.
     pub(super) fn entry(&self, session: &Session) -> SessionEntry {
         let limit = self.id_of(session);
-        let guaranteed = limit.and(session.policy.guaranteed).unwrap_or_default();
+        let guaranteed = limit.and(session.effective.guaranteed).unwrap_or_default();
         SessionEntry { limit, guaranteed, ..SessionEntry::from(session) }
     }
 

@@ -28,8 +28,8 @@ use context::settings::settings;
 use context::settings::users::{account, is_known, is_suspended};
 pub(crate) use identity::start_accounting;
 use model::{
-    AgentIds, Attachment, Authorisation, DownReason, GroupId, LoginResult, Session, SessionId,
-    SessionKind, Terms, Tick, fold_name,
+    AgentIds, Attachment, Authorisation, DownReason, GroupId, LoginResult, RadiusAnswer, Session,
+    SessionId, SessionKind, Terms, Tick, fold_name,
 };
 use ppp::{AuthOutcome, Credentials};
 pub(super) use probes::OnSilence;
@@ -342,7 +342,7 @@ impl Admission {
         // hosts cannot take existing subscribers offline.
         if is_ipoe && is_full {
             let is_authorised =
-                session.and_then(|id| state.session(id)).is_some_and(|own| !own.policy.is_rejected);
+                session.and_then(|id| state.session(id)).is_some_and(|own| !own.marks.is_rejected);
             let must_extend = is_authorised && !self.can_renew_later(&login.application, state);
             return Some(if must_extend { Decision::Admit(None) } else { Decision::Retry });
         }
@@ -399,7 +399,7 @@ impl Admission {
                     grant.max_sessions = state.default_max_sessions();
                 }
                 // Accounting and CoA need the identifiers, even for a local login.
-                if login.names.is_accounted || !self.radius.coa.senders.is_empty() {
+                if login.names.identity.is_accounted || !self.radius.coa.senders.is_empty() {
                     grant.authorisation = login.names.clone();
                 }
                 Decision::Admit(Some(Arc::new(grant)))
@@ -446,7 +446,7 @@ impl Admission {
 
     fn on_accept(&self, login: &Login, mut grant: Grant, state: &State) -> Decision {
         // The server may return another User-Name than the one that was checked before the request.
-        let name = &grant.authorisation.username;
+        let name = &grant.authorisation.identity.username;
         if let Some(decision) = self.check_suspended(name, login.application.line(), state) {
             self.counters.add("auth", SUSPENDED);
             return decision;
@@ -481,7 +481,10 @@ impl Admission {
                 session_timeout_s: Some(self.radius.retry_s()),
                 ..Terms::default()
             };
-            let authorisation = Authorisation { terms, ..names };
+            let authorisation = Authorisation {
+                identity: names.identity,
+                answer: RadiusAnswer { terms, ..names.answer },
+            };
             return Decision::Admit(Some(Arc::new(Grant {
                 message,
                 authorisation,
@@ -635,14 +638,14 @@ impl Admission {
     /// Removes a new session's Acct-Session-Id from the remembered grant, so that a second session gets another ID.
     pub(super) fn on_up(&mut self, out: &mut Vec<Output>, session: &Session) {
         // The host's next start must be a new login, which probes the holder of its prefix again.
-        if session.policy.missing_prefix.is_some() {
+        if session.marks.missing_prefix.is_some() {
             return self.withdraw(out, Applicant::Host(session.attachment));
         }
-        if session.policy.early_id.is_some()
+        if session.marks.early_id.is_some()
             && let Some(Stage::Decided { decision: Decision::Admit(Some(grant)), .. }) =
                 self.stages.get_mut(&Applicant::Host(session.attachment))
         {
-            Arc::make_mut(grant).authorisation.early_id = None;
+            Arc::make_mut(grant).authorisation.identity.early_id = None;
         }
     }
 

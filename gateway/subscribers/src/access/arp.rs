@@ -26,7 +26,8 @@ pub(super) fn proxy_arp_target(
 
     let network = state.pool(&requester.pool)?.network()?;
     // RADIUS may have given the requester another network and gateway.
-    let own = requester.authorisation.as_ref().and_then(|given| given.dhcp).unwrap_or_default();
+    let own =
+        requester.authorisation.as_ref().and_then(|given| given.answer.dhcp).unwrap_or_default();
     let own_network = own.prefix_len.and_then(|len| model::Ipv4Net::around(requester.address, len));
     let is_on_link = network.contains(target)
         || own_network.is_some_and(|net| net.contains(target))

@@ -266,7 +266,12 @@ impl DhcpAccess {
         if let Some(grant) = grant {
             if let Some((label, reason)) = address_problem(grant, &host, pool, state) {
                 self.counters.add("session_refused", label);
-                return self.log_refusal(&grant.authorisation.username, &host, &reason, state);
+                return self.log_refusal(
+                    &grant.authorisation.identity.username,
+                    &host,
+                    &reason,
+                    state,
+                );
             }
             // If RADIUS has changed its answer for a running session, the session gets the new attributes.
             if let Some(session) = session
@@ -528,7 +533,7 @@ fn choose_pool<'a>(
 /// Returns the name under which a client is listed: that of its RADIUS login, or else its MAC address.
 fn username(grant: Option<&Grant>, host: &Attachment) -> String {
     match grant {
-        Some(grant) => grant.authorisation.username.clone(),
+        Some(grant) => grant.authorisation.identity.username.clone(),
         None => host.mac.to_string(),
     }
 }

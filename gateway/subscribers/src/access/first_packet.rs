@@ -102,7 +102,7 @@ fn pool_of(address: Ipv4Addr, group: GroupId, state: &State) -> Option<&Pool> {
 
 /// Returns whether a session is that of a rejected host, which has no right to its address.
 fn is_rejected(session: &Session) -> bool {
-    session.is_first_packet_login() && session.policy.restriction == Some(Restriction::Reject)
+    session.is_first_packet_login() && session.effective.restriction == Some(Restriction::Reject)
 }
 
 impl FirstPacketAccess {
@@ -200,7 +200,7 @@ impl FirstPacketAccess {
 
     fn commit(&self, wire: &mut Wire, source: Source, grant: &Grant, state: &State) {
         let (attachment, address) = source;
-        let username = grant.authorisation.username.clone();
+        let username = grant.authorisation.identity.username.clone();
         // The host's address is static, so it cannot be given another.
         if let Some(other) = grant.address
             && other != address

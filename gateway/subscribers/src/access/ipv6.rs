@@ -260,7 +260,7 @@ fn pool_of<'a>(session: &Session, state: &'a State) -> Option<&'a Pool> {
 /// Returns a subscriber's DNS servers: those from RADIUS, otherwise the pool's.
 fn dns(session: Option<&Session>, pool: &Pool) -> Vec<Ipv6Addr> {
     let assigned = session.and_then(|session| session.authorisation.as_ref());
-    let assigned = assigned.map(|assigned| &assigned.dns_v6).filter(|dns| !dns.is_empty());
+    let assigned = assigned.map(|assigned| &assigned.answer.dns_v6).filter(|dns| !dns.is_empty());
     assigned.or(pool.ipv6.as_ref().map(|ipv6| &ipv6.dns)).cloned().unwrap_or_default()
 }
 

@@ -62,10 +62,8 @@ pub struct Grant {
     pub authorisation: Authorisation,
     /// Whether the server has returned a User-Name.
     pub is_named: bool,
-    /// Download rate that becomes the session's own. From cluster level 11 the authorisation has the server's rates.
-    pub down_bps: Option<u64>,
-    /// The same for the upload.
-    pub up_bps: Option<u64>,
+    /// The rates that a session inherits as its own. The server's rates are in the authorisation.
+    pub own_rate: Option<Rate>,
     /// The assigned address.
     pub address: Option<Ipv4Addr>,
     /// The assigned pool.
@@ -81,7 +79,7 @@ pub struct Grant {
 impl Grant {
     /// Returns whether it admits a rejected subscriber to the walled garden.
     pub(super) fn is_rejected(&self) -> bool {
-        self.authorisation.terms.result == LoginResult::Rejected
+        self.authorisation.answer.terms.result == LoginResult::Rejected
     }
 
     /// Returns the limits of a PPP session with this grant.
@@ -91,34 +89,14 @@ impl Grant {
 
     /// Returns whether the session has an address that only RADIUS can have assigned, and this accept assigns none.
     pub(super) fn withdraws_address(&self, session: &Session, state: &State) -> bool {
-        if self.address.is_some() || self.authorisation.terms.result != LoginResult::Accepted {
+        if self.address.is_some() || self.authorisation.answer.terms.result != LoginResult::Accepted
+        {
             return false;
         }
         let Some(pool) = state.pool(&session.pool) else { return false };
         let is_from_pool =
             pool.contains(session.address) || pool.reservations.contains_key(&session.address);
         !is_from_pool && state.reserved_for(session.address).is_none()
-    }
-
-    /// Returns the granted rates, if any. A missing direction defaults to the rate of the granted plan, or of the pool.
-    pub(super) fn rate(
-        &self,
-        group: GroupId,
-        service: GroupService,
-        state: &State,
-    ) -> Option<Rate> {
-        if self.down_bps.is_none() && self.up_bps.is_none() {
-            return None;
-        }
-        let pools = state.pools_for((group, service), self.pool.as_deref(), Default::default());
-        let pool_rate = pools.first().map(|pool| pool.rate).unwrap_or_default();
-        let default = state
-            .named_plan(Some(&self.authorisation), None)
-            .map_or(pool_rate, |plan| plan.rate(pool_rate));
-        Some(Rate {
-            down_bps: self.down_bps.unwrap_or(default.down_bps),
-            up_bps: self.up_bps.unwrap_or(default.up_bps),
-        })
     }
 }
 
@@ -157,7 +135,7 @@ pub(super) fn log_ipv6_mismatch(wish: Option<&Ipv6Request>, session: &Session) {
 
 /// Logs the networks that a new session does not get.
 pub(super) fn log_withheld_routes(session: &Session, state: &State) {
-    for network in &session.policy.withheld_routes {
+    for network in &session.effective.withheld_routes {
         let user = session.account();
         let holder = state.session_by_route(*network).map(Session::account);
         warn!(event = "TANDEM-ROUTE-TAKEN", user, %network, holder, "the network belongs to another session or to the cluster; this session gets it when it is free");

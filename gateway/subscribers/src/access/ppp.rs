@@ -102,7 +102,7 @@ impl Link {
         if let Some(address) = grant.address {
             reason += &format!("; RADIUS gives the address {address}");
         }
-        if let Some(pool) = &grant.authorisation.terms.pool {
+        if let Some(pool) = &grant.authorisation.answer.terms.pool {
             reason += &format!("; RADIUS names the pool {pool:?}");
         }
         reason

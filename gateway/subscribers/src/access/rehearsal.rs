@@ -87,16 +87,16 @@ fn add_problems(outcome: &mut RehearsedOutcome, problems: Vec<Problem>) {
 }
 
 fn set_terms(outcome: &mut RehearsedOutcome, session: &Session) {
-    outcome.result = match session.policy.restriction {
+    outcome.result = match session.effective.restriction {
         Some(_) => RehearsedResult::Restricted,
         None => RehearsedResult::Online,
     };
-    outcome.rate_down = session.rate.down_bps;
-    outcome.rate_up = session.rate.up_bps;
-    outcome.plan.clone_from(&session.policy.plan);
+    outcome.rate_down = session.effective.rate.down_bps;
+    outcome.rate_up = session.effective.rate.up_bps;
+    outcome.plan.clone_from(&session.effective.plan);
     outcome.pool = Some(session.pool.clone());
     outcome.filters = session.radius_filters().to_vec();
-    for value in &session.policy.unusable {
+    for value in &session.effective.unusable {
         add_once(&mut outcome.remarks, &status::unusable::advice(value));
     }
 }
@@ -120,7 +120,7 @@ fn add_address_problems(
                 .push("its address is outside the pools: route it to the group".to_owned());
         }
     }
-    if !session.policy.routes.is_empty() {
+    if !session.effective.routes.is_empty() {
         outcome.remarks.push("it has a routed network: route that to the group".to_owned());
     }
     let is_shared = state.group(session.group).is_some_and(|group| group.shares_pool(pool));
@@ -282,7 +282,7 @@ impl<'a> Rehearsal<'a> {
         if grant.ipv6.as_ref().is_some_and(|wish| !lacking_ipv6(wish, &session).is_empty()) {
             outcome.problems.push("its IPv6 address or prefix does not fit its pool".to_owned());
         }
-        if !session.policy.withheld_routes.is_empty() {
+        if !session.effective.withheld_routes.is_empty() {
             outcome.problems.push("its Framed-Route overlaps a network of the cluster".to_owned());
         }
         add_address_problems(outcome, &session, grant, &state);

@@ -16,8 +16,8 @@ use ::radius::{
 use config::{PlanConfig, ServiceParameter};
 use context::settings::running;
 use model::{
-    Authorisation, DhcpSettings, GroupService, Ipv4Net, Ipv6Request, Rechallenge, Service, Session,
-    Terms, TermsPatch,
+    Authorisation, DhcpSettings, GroupService, Ipv4Net, Ipv6Request, RadiusAnswer, RadiusIdentity,
+    Rechallenge, Service, Session, Terms, TermsPatch,
 };
 use platform::Bug;
 use ppp::Credentials;
@@ -30,24 +30,31 @@ const ETHERNET_MTU: u32 = 1500;
 pub fn request(login: &LoginRequest, state: &State) -> Request {
     let LoginRequest { credentials, attachment, service, agent, names, .. } = login.clone();
     let formats = &running(state).config.radius.formats;
-    let id = match names.early_id {
+    let id = match names.identity.early_id {
         Some(id) => id.to_string(),
         // A session that is authorised again already has an Acct-Session-Id.
         None if formats.session_id_in_request => {
             let mut here = state.sessions_by_attachment(login.group, &attachment);
             let session = here.find(|s| {
-                s.authorisation.as_ref().is_some_and(|own| own.nas_port == names.nas_port)
+                s.authorisation
+                    .as_ref()
+                    .is_some_and(|own| own.identity.nas_port == names.identity.nas_port)
             });
             session.map(|session| session.accounting_id()).unwrap_or_default()
         }
         None => String::new(),
     };
     // Use the credentials' username, because a server may have replaced the accounting name.
-    let names = Authorisation { username: credentials.username().to_owned(), ..names };
-    let mut identity = attributes::identity(&names, attachment, service, &agent, id);
+    let names = Authorisation {
+        identity: RadiusIdentity { username: credentials.username().to_owned(), ..names.identity },
+        answer: names.answer,
+    };
+    let mut identity = attributes::identity(&names.identity, attachment, service, &agent, id);
     identity.has_accel_ids = formats.accel_ids;
     let request = Request::access(&identity, to_radius(credentials)).with_address(login.address);
-    request.with_state(&names.rechallenge.unwrap_or_default().state).with_priority(login.is_renewal)
+    request
+        .with_state(&names.answer.rechallenge.unwrap_or_default().state)
+        .with_priority(login.is_renewal)
 }
 
 /// Returns the outcome of an Access-Accept, and the attributes that have no effect. `on_unusable` can make it a reject.
@@ -77,20 +84,18 @@ pub fn outcome(
     problems.extend(remove_unroutable(&mut accept, login, state));
 
     let mut grant = grant(accept, login.names.clone());
-    grant.authorisation.rechallenge = rechallenge;
+    grant.authorisation.answer.rechallenge = rechallenge;
     if login.service != GroupService::Dhcp {
-        grant.authorisation.dhcp = None;
-    } else if grant.authorisation.username != login.names.username {
+        grant.authorisation.answer.dhcp = None;
+    } else if grant.authorisation.identity.username != login.names.identity.username {
         // The server has replaced the User-Name of an IPoE host. The session also keeps the original name, so that a
         // CoA can find it by either.
-        grant.authorisation.login.clone_from(&login.names.username);
+        grant.authorisation.identity.login.clone_from(&login.names.identity.username);
     }
-    let terms = &mut grant.authorisation.terms;
-    // In the terms each direction is separate, so a direction that the server leaves out follows the plan or pool. Left
-    // in the grant, one rate would fix both directions.
-    if !Bug::OneWayRate.is_planted() {
-        terms.down_bps = grant.down_bps.take();
-        terms.up_bps = grant.up_bps.take();
+    let terms = &mut grant.authorisation.answer.terms;
+    if Bug::OneWayRate.is_planted() && terms.has_rate() {
+        terms.down_bps.get_or_insert(0);
+        terms.up_bps.get_or_insert(0);
     }
     terms.rate_filters = rate_filters;
     // A node of the former release could not store this.
@@ -102,7 +107,7 @@ pub fn outcome(
         return (LoginOutcome::Rejected { message }, problems);
     }
     // Stored to detect a later Access-Accept that names another pool.
-    grant.authorisation.terms.pool.clone_from(&grant.pool);
+    grant.authorisation.answer.terms.pool.clone_from(&grant.pool);
     (LoginOutcome::Accepted(Box::new(grant)), problems)
 }
 
@@ -110,12 +115,15 @@ pub fn outcome(
 pub(crate) fn timeout_grant(login: &LoginRequest, state: &State) -> Option<Grant> {
     let plan = running(state).config.radius.timeout_plan.clone()?;
     let customer = state.subscriber_by_login(&login.attachment.mac.to_string());
-    let customer = customer.or_else(|| state.customer(&login.names.username));
+    let customer = customer.or_else(|| state.customer(&login.names.identity.username));
     let is_restricted = state.named_plan(None, customer).is_some_and(|plan| plan.is_restricted);
     let plan = if is_restricted { None } else { Some(plan) };
     let terms = Terms { plan, ..Terms::default() };
     Some(Grant {
-        authorisation: Authorisation { terms, ..login.names.clone() },
+        authorisation: Authorisation {
+            identity: login.names.identity.clone(),
+            answer: RadiusAnswer { terms, ..login.names.answer.clone() },
+        },
         ..Grant::default()
     })
 }
@@ -221,7 +229,7 @@ fn remove_unroutable(accept: &mut Accept, login: &LoginRequest, state: &State) -
     // Servers also send a route for the session's own prefix, which is not reported as a problem.
     let own = [accept.delegated_prefixes.first(), accept.link_prefixes.first()];
     accept.routes_v6.retain(|net| !own.iter().flatten().any(|own| own.covers(*net)));
-    let account = accept.username.as_ref().unwrap_or(&login.names.username);
+    let account = accept.username.as_ref().unwrap_or(&login.names.identity.username);
     let refused = accept.routes_v6.extract_if(.., |net| !state.can_route_ipv6(*net, account));
     refused
         .map(|net| Problem {
@@ -357,7 +365,6 @@ fn ipv6(accept: &Accept) -> Ipv6Request {
 /// Converts an Access-Accept to the grant for a session with the identifiers `names`.
 fn grant(accept: Accept, names: Authorisation) -> Grant {
     let ipv6 = ipv6(&accept);
-    let rate = accept.limits.rate;
     // `None` if the server has sent no router, mask or lease time.
     let dhcp = Some(accept.limits.dhcp).filter(|dhcp| *dhcp != DhcpSettings::default());
     let mut terms = attributes::terms(accept.limits);
@@ -369,24 +376,25 @@ fn grant(accept: Accept, names: Authorisation) -> Grant {
     let routes: Vec<Ipv4Net> = accept.routes.iter().map(|route| route.network).collect();
     // Only a User-Name from the server can show that a DHCP session now belongs to another customer.
     let is_named = accept.username.is_some();
-    let username = accept.username.unwrap_or_else(|| names.username.clone());
+    let username = accept.username.unwrap_or_else(|| names.identity.username.clone());
 
     Grant {
         // An MS-CHAPv2 peer verifies the server by the authenticator response in the Success message.
         message: accept.ms_chap2_success.unwrap_or(accept.message),
         authorisation: Authorisation {
-            username,
-            terms,
-            dns: accept.dns,
-            routes,
-            routes_v6: accept.routes_v6,
-            dns_v6: accept.dns_v6,
-            dhcp,
-            ..names
+            identity: RadiusIdentity { username, ..names.identity },
+            answer: RadiusAnswer {
+                terms,
+                dns: accept.dns,
+                routes,
+                routes_v6: accept.routes_v6,
+                dns_v6: accept.dns_v6,
+                dhcp,
+                ..names.answer
+            },
         },
         is_named,
-        down_bps: rate.down_bps,
-        up_bps: rate.up_bps,
+        own_rate: None,
         address: match accept.address {
             FramedIp::Any => None,
             FramedIp::Fixed(address) => Some(address),

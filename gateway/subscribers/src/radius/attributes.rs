@@ -7,7 +7,7 @@
 use ::radius::{Addresses, Identity, Limits, Nas, PortType, Record, Status, TerminateCause};
 use dataplane::Counters;
 use model::{
-    AgentIds, Attachment, Authorisation, DownReason, GroupService, ServiceAccount, Session, Terms,
+    AgentIds, Attachment, DownReason, GroupService, RadiusIdentity, ServiceAccount, Session, Terms,
     TermsPatch, UnixMs, Usage, Vlans, octets_of,
 };
 use raft_store::AccountingRecord;
@@ -20,7 +20,7 @@ const LAST_LINE_RATE: u8 = 0x8a;
 /// Returns a subscriber's identifying attributes. They derive from replicated values that are constant during a
 /// session, because servers match records by them, also after a failover.
 pub(crate) fn identity(
-    authorisation: &Authorisation,
+    names: &RadiusIdentity,
     attachment: Attachment,
     service: GroupService,
     agent: &AgentIds,
@@ -45,27 +45,27 @@ pub(crate) fn identity(
     // A PPPoE username may be arbitrary octets, which are stored escaped as text. `octets_of` restores what the peer
     // sent. An IPoE username is always text.
     let username = match service {
-        GroupService::Pppoe => octets_of(&authorisation.username),
-        GroupService::Dhcp => authorisation.username.clone().into_bytes(),
+        GroupService::Pppoe => octets_of(&names.username),
+        GroupService::Dhcp => names.username.clone().into_bytes(),
     };
 
     // The authorisation stores the identifiers for which the operator has set a template. The others are empty, and
     // derive from the attachment, or from the calling and called numbers of an L2TP call.
     let model::StationIds { port_id, calling, called } =
-        authorisation.station_ids.as_deref().cloned().unwrap_or_default();
+        names.station_ids.as_deref().cloned().unwrap_or_default();
     let (own_calling, own_called) = match &agent.tunnel {
         Some(line) => line.info.numbers(),
         None => (attachment.mac.to_string(), String::new()),
     };
     Identity {
         nas: Nas {
-            address: authorisation.nas_address,
+            address: names.nas_address,
             address_v6: None,
-            identifier: authorisation.nas_identifier.clone(),
+            identifier: names.nas_identifier.clone(),
         },
         username,
         session_id,
-        port: Some(authorisation.nas_port.unwrap_or(legacy_port)),
+        port: Some(names.nas_port.unwrap_or(legacy_port)),
         port_id: if port_id.is_empty() { attachment.line_name() } else { port_id },
         port_type,
         calling_station: if calling.is_empty() { own_calling } else { calling },
@@ -75,7 +75,7 @@ pub(crate) fn identity(
         has_accel_ids: false,
         line: agent
             .characteristics()
-            .map(|(code, value)| (code, line_value(code, value, authorisation)))
+            .map(|(code, value)| (code, line_value(code, value, names)))
             .collect(),
         circuit_id,
         remote_id,
@@ -83,9 +83,9 @@ pub(crate) fn identity(
 }
 
 /// Converts a line characteristic to the attribute of the same number. TR-101's rates are in kbit/s, and RFC 4679's in bit/s.
-fn line_value(code: u8, value: &[u8], authorisation: &Authorisation) -> Vec<u8> {
+fn line_value(code: u8, value: &[u8], names: &RadiusIdentity) -> Vec<u8> {
     match <[u8; 4]>::try_from(value) {
-        Ok(kbps) if code <= LAST_LINE_RATE && !authorisation.has_line_kbps => {
+        Ok(kbps) if code <= LAST_LINE_RATE && !names.has_line_kbps => {
             u32::from_be_bytes(kbps).saturating_mul(1000).to_be_bytes().to_vec()
         }
         Ok(_) | Err(_) => value.to_vec(),
@@ -97,11 +97,11 @@ pub(super) fn of_session(session: &Session) -> Option<(Identity, Addresses)> {
     Some(known_as(session, session.radius_identity()?))
 }
 
-/// Returns the identity and addresses that a session has with this authorisation.
-pub(super) fn known_as(session: &Session, authorisation: &Authorisation) -> (Identity, Addresses) {
+/// Returns the identity and addresses that a session has under these names.
+pub(super) fn known_as(session: &Session, names: &RadiusIdentity) -> (Identity, Addresses) {
     let service = session.kind.service();
     let id = session.accounting_id();
-    let identity = identity(authorisation, session.attachment, service, &session.agent_ids(), id);
+    let identity = identity(names, session.attachment, service, &session.agent_ids(), id);
     let ipv6 = session.ipv6.as_deref();
     let addresses = Addresses {
         ipv4: Some(session.address),
@@ -163,42 +163,33 @@ pub fn from_log(record: &AccountingRecord) -> Option<Record> {
     self::record(&record.session, record.service.as_ref(), record.at, end)
 }
 
-/// Converts a server's session attributes to their replicated form. `accept::resolve_names` must have run, which
-/// selects the plan and sorts out the filters. The rates, the pool and the DHCP settings are left to the caller,
-/// because an Access-Accept and a CoA treat them differently.
-pub(super) fn terms(limits: Limits) -> Terms {
-    let plan = limits.plan().map(str::to_owned);
-    let Limits {
-        session_timeout_s,
-        idle_timeout_s,
-        interim_s,
-        filters,
-        filter_groups,
-        class,
-        quota,
-        burst,
-        guaranteed,
-        shared_limit,
-        upload_plan,
-        services,
-        ..
-    } = limits;
-    Terms {
-        session_timeout_s,
-        idle_timeout_s,
-        interim_s,
-        filters,
-        filter_groups,
-        class,
-        plan,
-        quota,
-        burst,
-        guaranteed,
-        limit: TermsPatch::limit_of(shared_limit.map(|(_, name)| name)),
-        upload_plan,
-        services: services.into_iter().map(|(_, service)| service).collect(),
-        ..Terms::default()
+/// Converts a server's session attributes to the changes that they make. `accept::resolve_names` must have run, which
+/// selects the plan and sorts out the filters. The Session-Timeout, the services, the pool and the DHCP settings are left
+/// to the caller, because an Access-Accept and a CoA treat them differently.
+pub(super) fn patch(limits: Limits) -> TermsPatch {
+    TermsPatch {
+        plan: limits.plan().map(str::to_owned).into(),
+        down_bps: limits.rate.down_bps,
+        up_bps: limits.rate.up_bps,
+        burst: limits.burst,
+        guaranteed: limits.guaranteed,
+        upload_plan: limits.upload_plan,
+        services: None,
+        filters: if limits.filters.is_empty() { None } else { Some(limits.filters) },
+        filter_groups: limits.filter_groups,
+        class: if limits.class.is_empty() { None } else { Some(limits.class) },
+        quota: limits.quota,
+        limit: TermsPatch::limit_of(limits.shared_limit.map(|(_, name)| name)),
+        idle_timeout_s: limits.idle_timeout_s.into(),
+        interim_s: limits.interim_s,
     }
+}
+
+/// Returns the terms of an Access-Accept, which are its changes to a session that has nothing.
+pub(super) fn terms(mut limits: Limits) -> Terms {
+    let services = limits.services.drain(..).map(|(_, service)| service).collect();
+    let session_timeout_s = limits.session_timeout_s;
+    Terms { session_timeout_s, services, ..Terms::default().patched(patch(limits)) }
 }
 
 /// Converts usage to RADIUS accounting counters.
@@ -228,7 +219,7 @@ mod tests {
 
     #[test]
     fn line_attributes_are_stable_across_nodes_and_builds() {
-        let authorisation = Authorisation { username: "u".into(), ..Authorisation::default() };
+        let authorisation = RadiusIdentity { username: "u".into(), ..RadiusIdentity::default() };
         let rows = [
             (GroupService::Pppoe, (0, 0), 0x0300_0000, "port3", PortType::Pppoe),
             (GroupService::Pppoe, (100, 0), 0x0306_4000, "port3.100", PortType::PppoeVlan),
@@ -244,7 +235,7 @@ mod tests {
             assert_eq!(names.port, Some(port), "{port_id}");
             assert_eq!((names.port_id.as_str(), names.port_type), (port_id, port_type));
             assert_eq!(names.calling_station, "02:00:00:00:00:01");
-            let assigned = Authorisation { nas_port: Some(7), ..authorisation.clone() };
+            let assigned = RadiusIdentity { nas_port: Some(7), ..authorisation.clone() };
             let assigned =
                 identity(&assigned, attachment, service, &AgentIds::default(), String::new());
             assert_eq!(assigned.port, Some(7));

@@ -7,11 +7,11 @@
 
 use super::{accept, attributes};
 use ::radius::coa::{Config, ErrorCause, Selector, Sender};
-use ::radius::{BadValue, Limits, Nas, Problem, RateLimit, attr};
+use ::radius::{BadValue, Limits, Nas, Problem, attr};
 use config::RadiusConfig;
 use model::{
-    Authorisation, DhcpSettings, DownReason, Ipv4Net, Session, SessionKind, Terms, UnixMs, Update,
-    Usage,
+    DhcpSettings, DownReason, Ipv4Net, RadiusIdentity, Session, SessionKind, Terms, Timeout,
+    UnixMs, Update, Usage,
 };
 use platform::Bug;
 use raft_store::{ChangeTerms, Command as Change, DocumentBatch, State};
@@ -81,7 +81,7 @@ pub fn command(
     }
     match &session.authorisation {
         // The accounting records of services that start or stop now need the session's counters.
-        Some(given) if given.accounts_services => change.usage = Some(usage),
+        Some(given) if given.identity.accounts_services => change.usage = Some(usage),
         Some(_) => {}
         None => {
             // A burst is dropped, since its rates still apply.
@@ -107,7 +107,7 @@ fn changes_addressing(session: &Session, limits: &Limits, state: &State) -> bool
             return true;
         }
     }
-    let given = session.authorisation.as_ref().and_then(|given| given.dhcp);
+    let given = session.authorisation.as_ref().and_then(|given| given.answer.dhcp);
     let has_other_settings = asked != DhcpSettings::default() && Some(asked) != given;
     has_other_settings
         || limits.pool.as_ref().is_some_and(|pool| *pool != session.pool)
@@ -167,31 +167,35 @@ fn check(
 
 /// Converts the attributes of a CoA that arrives at `now`.
 fn change_of(session: &Session, mut limits: Limits, now: UnixMs, state: &State) -> ChangeTerms {
-    let RateLimit { down_bps, up_bps } = limits.rate;
-    let deactivated = std::mem::take(&mut limits.deactivated);
-    let attributes = Terms { down_bps, up_bps, ..attributes::terms(limits) };
-
-    let mut change = ChangeTerms { deactivated, ..ChangeTerms::new(session.id, attributes) };
+    let left_s = limits.session_timeout_s;
+    let mut change = ChangeTerms {
+        session: session.id,
+        session_timeout_s: left_s.and_then(|left_s| stored_timeout_s(left_s, session, now, state)),
+        deactivated: std::mem::take(&mut limits.deactivated),
+        activated: limits.services.drain(..).map(|(_, service)| service).collect(),
+        patch: attributes::patch(limits),
+        usage: None,
+    };
     if change.patch.idle_timeout_s == Update::Set(0) {
         let has_timeout = session.idle_timeout_s().is_some();
         change.patch.idle_timeout_s = if has_timeout { Update::Clear } else { Update::Keep };
-    }
-    if let Some(left_s) = change.session_timeout_s {
-        change.session_timeout_s = stored_timeout_s(left_s, session, now, state);
     }
     change
 }
 
 /// Converts a CoA's Session-Timeout, which counts from `now` and may be 0, to the stored form.
 fn stored_timeout_s(left_s: u32, session: &Session, now: UnixMs, state: &State) -> Option<u32> {
-    let is_lease = matches!(session.kind, SessionKind::Dhcp(_));
     if left_s == 0 {
         // The timeout also makes a session ask RADIUS again. So it stays, as the pool's lease time or the longest one.
-        session.session_timeout_s()?;
-        let pool = if is_lease { state.pool(&session.pool) } else { None };
-        return Some(pool.map_or(u32::MAX, |pool| pool.lease_s));
+        return match session.timeout() {
+            Timeout::None => None,
+            Timeout::Lease(_) => {
+                Some(state.pool(&session.pool).map_or(u32::MAX, |pool| pool.lease_s))
+            }
+            Timeout::SinceStart(_) => Some(u32::MAX),
+        };
     }
-    if is_lease || Bug::TimeoutFromStart.is_planted() {
+    if matches!(session.kind, SessionKind::Dhcp(_)) || Bug::TimeoutFromStart.is_planted() {
         return Some(left_s);
     }
     // Other sessions count their timeout from their start.
@@ -268,7 +272,7 @@ enum Rank {
 fn rank(session: &Session, selector: &Selector) -> Option<Rank> {
     let Some(given) = session.radius_identity() else {
         let names =
-            Authorisation { username: session.username.clone(), ..Authorisation::default() };
+            RadiusIdentity { username: session.username.clone(), ..RadiusIdentity::default() };
         return matches_as(session, &names, selector).then_some(Rank::Unauthorised);
     };
     if matches_as(session, given, selector) {
@@ -279,13 +283,13 @@ fn rank(session: &Session, selector: &Selector) -> Option<Rank> {
     if *login == given.username {
         return None;
     }
-    let renamed = Authorisation { username: login.clone(), ..given.clone() };
+    let renamed = RadiusIdentity { username: login.clone(), ..given.clone() };
     matches_as(session, &renamed, selector).then_some(Rank::LoginName)
 }
 
-/// Returns whether `session` would match `selector` if it had this authorisation.
-fn matches_as(session: &Session, authorisation: &Authorisation, selector: &Selector) -> bool {
-    let (identity, addresses) = attributes::known_as(session, authorisation);
+/// Returns whether `session` would match `selector` under these names.
+fn matches_as(session: &Session, names: &RadiusIdentity, selector: &Selector) -> bool {
+    let (identity, addresses) = attributes::known_as(session, names);
     selector.matches(&identity, &addresses)
 }
 

@@ -13,8 +13,8 @@ use config::OnTimeout;
 use context::peer::request::ForgetReply;
 use futures::future::join_all;
 use model::{
-    Attachment, Authorisation, DownReason, GroupService, Ipv6Request, LoginResult, NodeRole,
-    Session, SessionId, SessionKind,
+    Attachment, Authorisation, DownReason, GroupService, Inheritance, Ipv6Request, LoginResult,
+    NodeRole, RadiusIdentity, Session, SessionId, SessionKind,
 };
 use raft_store::Change;
 use std::collections::BTreeMap;
@@ -171,7 +171,7 @@ impl Radius {
             Some(_) | None => super::accept::timeout_grant(request, &state)?,
         };
         // The grant is provisional, so the client is authenticated again after `retry_s`.
-        let terms = &mut grant.authorisation.terms;
+        let terms = &mut grant.authorisation.answer.terms;
         terms.session_timeout_s = Some(setup.config.retry_s());
         // `Rejected` and `Unusable` must stay, because they keep the session in the walled garden, where it reaches
         // only a few destinations.
@@ -184,14 +184,13 @@ impl Radius {
 
 /// Returns what a session was granted, apart from its IPv4 address, for a new session with the identifiers `names`.
 fn last_grant(last: &Session, names: &Authorisation) -> Grant {
-    let given = last.current_authorisation().unwrap_or_default();
+    let Inheritance { authorisation, own_rate } = last.inheritance();
+    let Authorisation { identity, answer } = *authorisation.unwrap_or_default();
+    // The server may have replaced the User-Name.
+    let identity = RadiusIdentity { username: identity.username, ..names.identity.clone() };
     Grant {
-        authorisation: Authorisation {
-            username: given.username.clone(),
-            ..names.with_answer_of(&given)
-        },
-        down_bps: last.policy.own_rate_pair().map(|rate| rate.down_bps),
-        up_bps: last.policy.own_rate_pair().map(|rate| rate.up_bps),
+        authorisation: Authorisation { identity, answer },
+        own_rate,
         pool: Some(last.pool.clone()),
         ipv6: last.ipv6.as_ref().map(|ipv6| Ipv6Request {
             pool: Some(ipv6.pool.clone()),

@@ -20,7 +20,8 @@ impl Radius {
     /// used volume again, or count that session as running.
     async fn wait_for_stop(&self, login: &LoginRequest) {
         let store = &self.context.store;
-        let Some(stop) = store.state().undelivered_stop(login.attachment, &login.names.username)
+        let Some(stop) =
+            store.state().undelivered_stop(login.attachment, &login.names.identity.username)
         else {
             return;
         };
@@ -69,7 +70,7 @@ impl Radius {
                 let (outcome, problems) = accept::outcome(*accept, &request, &state);
                 for problem in &problems {
                     self.counters.add("radius_authentication", "unusable_attribute");
-                    self.log_unusable(problem, &names.username);
+                    self.log_unusable(problem, &names.identity.username);
                 }
                 outcome
             }
@@ -82,7 +83,7 @@ impl Radius {
             Ok(Answer::Recorded | Answer::Done | Answer::Refused(_)) => LoginOutcome::Timeout,
             // The fault is in the request and not in the servers, so the fallback for an outage does not apply.
             Err(GiveUp::Unsendable(error)) => {
-                debug!(%error, username = names.username, "cannot encode the Access-Request");
+                debug!(%error, username = names.identity.username, "cannot encode the Access-Request");
                 LoginOutcome::Rejected { message: "authentication failed".to_owned() }
             }
             Err(why) => {

@@ -55,8 +55,8 @@ fn is_own_quota_used_up(session: &Session, usage: impl Fn(SessionId) -> Usage) -
     let Some(quota) = session.quota() else { return false };
     let Usage { octets_down, octets_up, .. } = usage(session.id);
     // Traffic from before the authentication that set the quota does not count.
-    let down = octets_down.saturating_sub(session.policy.before_quota_down_bytes);
-    let up = octets_up.saturating_sub(session.policy.before_quota_up_bytes);
+    let down = octets_down.saturating_sub(session.marks.before_quota_down_bytes);
+    let up = octets_up.saturating_sub(session.marks.before_quota_up_bytes);
     quota.is_used_up(down, up)
 }
 
@@ -74,7 +74,7 @@ pub(super) fn check_sessions<'a, I: Iterator<Item = &'a Arc<Session>>>(
         Some((name, plan.quota.as_ref()?.at(&config.system.timezone, now)))
     });
     let quotas: BTreeMap<&String, (Quota, u32)> = quotas.collect();
-    let of_plan = |session: &Session| quotas.get(session.policy.plan.as_ref()?).copied();
+    let of_plan = |session: &Session| quotas.get(session.effective.plan.as_ref()?).copied();
 
     // The download and upload of each customer: the booked usage, plus what its sessions have used since.
     let mut used: BTreeMap<Cow<'_, str>, DownAndUp<u64>> = BTreeMap::new();
@@ -102,7 +102,7 @@ pub(super) fn check_sessions<'a, I: Iterator<Item = &'a Arc<Session>>>(
             is_used_up |= quota.is_used_up(down, up);
         }
         // Only a change is proposed. The mark is also removed here, for example when a new period has begun.
-        if is_used_up != session.policy.is_over_quota {
+        if is_used_up != session.marks.is_over_quota {
             ops.push(SessionOp::MarkQuota { session: session.id, is_used_up });
         }
     }
@@ -114,7 +114,7 @@ fn started_with_plan(changes: &[Change]) -> impl Iterator<Item = &Arc<Session>> 
     let started = changes.iter().filter_map(|change| {
         if let Change::SessionUp(session) = change { Some(session) } else { None }
     });
-    started.filter(|session| session.policy.plan.is_some())
+    started.filter(|session| session.effective.plan.is_some())
 }
 
 /// Marks each new session of a customer whose quota is used up, for the life of the daemon. Until the next periodic check,

@@ -193,7 +193,7 @@ pub(super) fn interim(
 /// Returns whether the session, and `service` if given, is still running.
 fn is_open(state: &State, id: SessionId, service: Option<&ServiceAccount>) -> bool {
     let Some(session) = state.session(id) else { return false };
-    service.is_none_or(|service| session.policy.service_accounts.contains(service))
+    service.is_none_or(|service| session.marks.service_accounts.contains(service))
 }
 
 impl Radius {
@@ -202,7 +202,7 @@ impl Radius {
         let SessionOp::Reauthorise { session, usage, .. } = op else { return };
         let state = self.context.store.state();
         let authorisation = state.session(*session).and_then(|s| s.authorisation.as_ref());
-        if authorisation.is_some_and(|given| given.accounts_services) {
+        if authorisation.is_some_and(|given| given.identity.accounts_services) {
             *usage = Some(attributes::usage(self.traffic.known(*session)));
         }
     }
@@ -304,7 +304,7 @@ impl Radius {
             let mut ops = Vec::new();
             for session in state.sessions_of(group) {
                 // This is set only if a CoA's Session-Timeout is over before the DHCP lease. A renewal clears it.
-                if session.policy.times_out_at.is_some_and(|at| at <= wall) {
+                if session.overrides.times_out_at.is_some_and(|at| at <= wall) {
                     ops.push(SessionOp::Down {
                         session: session.id,
                         reason: DownReason::SessionTimeout,
@@ -370,7 +370,7 @@ impl Radius {
         let now = self.context.store.now();
         let slot = Arc::new(slot);
         // `None` stands for the session itself.
-        for service in [None].into_iter().chain(session.policy.service_accounts.iter().map(Some)) {
+        for service in [None].into_iter().chain(session.marks.service_accounts.iter().map(Some)) {
             let Some(request) = interim(&state, (session, service), usage, now) else { continue };
             let this = self.clone();
             let id = session.id;

@@ -8,7 +8,7 @@ use config::{LoginOrder, RadiusConfig};
 use context::clock;
 use context::peer::request;
 use context::settings::settings;
-use model::{AgentIds, Attachment, Authorisation, GroupService, Secret};
+use model::{AgentIds, Attachment, Authorisation, GroupService, RadiusIdentity, Secret};
 use status::trace::{RadiusTest, RadiusTestOutcome, RadiusTestRequest};
 use std::sync::Arc;
 use std::time::Duration;
@@ -136,15 +136,18 @@ impl Radius {
             self.test_client(Purpose::Authentication, client, &config, timeout);
 
         let names = Authorisation {
-            username: test.username.clone(),
-            nas_address: config.nas_address(),
-            nas_identifier: config.nas_identifier(state.cluster_id()),
+            identity: RadiusIdentity {
+                username: test.username.clone(),
+                nas_address: config.nas_address(),
+                nas_identifier: config.nas_identifier(state.cluster_id()),
+                ..Default::default()
+            },
             ..Authorisation::default()
         };
         // The request imitates a PPPoE login. It has no real port, VLANs or MAC address, no line IDs and no
         // Acct-Session-Id.
         let identity = attributes::identity(
-            &names,
+            &names.identity,
             Attachment::UNKNOWN,
             GroupService::Pppoe,
             &AgentIds::default(),

@@ -91,7 +91,7 @@ pub fn value_in(description: &str) -> Option<String> {
 /// Returns whether nothing may give the session a rate in one of the directions. Its pool is not chosen yet.
 fn may_lack_rate(grant: &Grant, login: &LoginRequest, state: &State) -> bool {
     let authorisation = Some(&grant.authorisation);
-    let username = &grant.authorisation.username;
+    let username = &grant.authorisation.identity.username;
     let customer = state.customer(username);
     let has_radius_plan = state.named_plan(authorisation, None).is_some();
     if !has_radius_plan && customer.is_some_and(|customer| customer.rate.is_some()) {
@@ -105,7 +105,7 @@ fn may_lack_rate(grant: &Grant, login: &LoginRequest, state: &State) -> bool {
         let pool_plan = pool.options.plan.as_ref().and_then(|name| state.plans().get(name));
         let plan = state.named_plan(authorisation, customer).or(pool_plan);
         for direction in [Direction::Down, Direction::Up] {
-            let has_rate = grant.authorisation.terms.bps(direction).is_some()
+            let has_rate = grant.authorisation.answer.terms.bps(direction).is_some()
                 || plan.is_some_and(|plan| plan.bps(direction).is_some())
                 || pool.rate.bps(direction) > 0;
             if !has_rate {
@@ -143,7 +143,7 @@ pub(super) fn handle(
         grant.pool = None;
     }
 
-    let terms = &mut grant.authorisation.terms;
+    let terms = &mut grant.authorisation.answer.terms;
     let mut unexplained = Vec::new();
     problems.retain(|problem| {
         let Some(value) = lacking(problem, terms) else { return true };
@@ -174,7 +174,7 @@ pub(super) fn handle(
     if is_checked && has_only_rates && !may_lack_rate(grant, login, state) {
         return Ok(());
     }
-    let terms = &mut grant.authorisation.terms;
+    let terms = &mut grant.authorisation.answer.terms;
     if !is_checked {
         terms.result = LoginResult::Unusable;
     }

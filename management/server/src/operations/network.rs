@@ -205,7 +205,7 @@ pub async fn list_shaped(
     let state = api.read(level).await?;
     let plane = api.member()?.context.dataplane.clone();
     let (sessions, next) = page(&state, &query, |s| {
-        if s.rate.down_bps == 0 && s.rate.up_bps == 0 {
+        if s.effective.rate.down_bps == 0 && s.effective.rate.up_bps == 0 {
             return None;
         }
         let shaped = plane.as_ref().and_then(|plane| plane.shaped(s.id));
@@ -218,8 +218,8 @@ pub async fn list_shaped(
             session_type: (&s.kind).into(),
             username: s.username.clone(),
             interface: s.line_name(),
-            rate_down: s.rate.down_bps,
-            rate_up: s.rate.up_bps,
+            rate_down: s.effective.rate.down_bps,
+            rate_up: s.effective.rate.up_bps,
             shaper: shaper.to_owned(),
             overhead_profile: line.name.to_owned(),
         })

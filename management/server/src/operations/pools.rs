@@ -171,13 +171,13 @@ fn plans(state: &raft_store::State) -> PlanList {
         restricted: 0,
     };
     let mut plans: Vec<_> = state.plans().plans.iter().map(info).collect();
-    for policy in state.sessions().map(|session| &session.policy) {
-        let Some(name) = &policy.plan else { continue };
+    for session in state.sessions() {
+        let Some(name) = &session.effective.plan else { continue };
         // The state keeps the plans sorted by name.
         if let Ok(at) = plans.binary_search_by(|plan| plan.name.cmp(name)) {
             plans[at].sessions += 1;
-            plans[at].over_quota += usize::from(policy.is_over_quota);
-            plans[at].restricted += usize::from(policy.restriction.is_some());
+            plans[at].over_quota += usize::from(session.marks.is_over_quota);
+            plans[at].restricted += usize::from(session.effective.restriction.is_some());
         }
     }
     PlanList { count: plans.len(), plans }

@@ -39,7 +39,7 @@ fn session_json(session: Option<&Arc<Session>>) -> Value {
     let Some(session) = session else { return Value::Null };
     json!({
         "username": session.username, "address": session.address, "group": session.group,
-        "rate_down": session.rate.down_bps, "rate_up": session.rate.up_bps,
+        "rate_down": session.effective.rate.down_bps, "rate_up": session.effective.rate.up_bps,
     })
 }
 
@@ -218,7 +218,7 @@ pub async fn reset_subscriber_rate(
     let committed = committed.map_err(|e| session_error(e, id))?;
     let state = api.read(api::ReadLevel::Linearizable).await?;
     // The session may have ended meanwhile.
-    let rate = state.session(id).map(|session| session.rate).unwrap_or_default();
+    let rate = state.session(id).map(|session| session.effective.rate).unwrap_or_default();
     let changed = RateChanged { id: Some(id), rate_down: rate.down_bps, rate_up: rate.up_bps };
     Ok(Enveloped(changed, Meta::at(committed.revision)))
 }

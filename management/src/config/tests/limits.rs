@@ -48,7 +48,8 @@ fn connect(state: &mut State, (group, node): (&str, u8), name: &str, terms: Term
     let (group, mac) = (state.group_by_name(group).unwrap().id, MacAddr([2, 0, 0, 0, 0, node]));
     let (node, epoch) = (NodeId(node.into()), Epoch(1));
     done(state, Command::Acquire { group, node, epoch });
-    let authorisation = Some(Box::new(Authorisation { terms, ..Authorisation::default() }));
+    let authorisation =
+        Some(Box::new(Authorisation { answer: terms.into(), ..Authorisation::default() }));
     let up = PppUp::new(Attachment { port: PortId(1), vlans: Vlans::NONE, mac }, 1, name);
     let ops = vec![SessionOp::PppUp(PppUp { authorisation, ..up })];
     done(state, Command::Sessions(SessionBatch { group, node, epoch, ops }));
@@ -127,7 +128,7 @@ fn a_coa_sets_a_guarantee_and_cannot_name_an_unknown_limit() {
     let command = coa(model::TermsPatch::NO_LIMIT, &state).unwrap();
     done(&mut state, command);
     let session = state.session(session.id).unwrap();
-    assert_eq!(session.rate, Rate { down_bps: 20_000_000, up_bps: 5_000_000 });
+    assert_eq!(session.effective.rate, Rate { down_bps: 20_000_000, up_bps: 5_000_000 });
     let guaranteed = Rate { down_bps: 4_000_000, up_bps: 5_000_000 };
-    assert_eq!(session.policy.guaranteed, Some(guaranteed));
+    assert_eq!(session.effective.guaranteed, Some(guaranteed));
 }

@@ -1,7 +1,9 @@
 //! Tests that a session names each setting that has no effect on it.
 
 use super::*;
-use model::{Attachment, Authorisation, Epoch, MacAddr, PortId, Service, Terms, Vlans};
+use model::{
+    Attachment, Authorisation, Epoch, MacAddr, PortId, RadiusAnswer, Service, Terms, Vlans,
+};
 use raft_store::{ChangeTerms, PppUp, SessionBatch, SessionOp};
 use std::assert_matches;
 
@@ -38,7 +40,7 @@ fn each_setting_without_an_effect_is_named() {
     let none = Terms::default;
     let plan = |name: &str| Terms { plan: Some(name.to_owned()), ..none() };
     let route = |net: &str| Authorisation {
-        routes: vec![net.parse().unwrap()],
+        answer: RadiusAnswer { routes: vec![net.parse().unwrap()], ..Default::default() },
         ..Authorisation::default()
     };
     let service = Service { text: "tv(1)".into(), is_additive: true, ..Service::default() };

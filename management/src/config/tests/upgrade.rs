@@ -24,8 +24,9 @@ fn former_site(settings: &Value) -> State {
 
 /// Raises the level and runs the migration. No session may be restricted by any of its steps.
 fn migrate(state: &mut State) {
-    let restrictions =
-        |state: &State| Vec::from_iter(state.sessions().map(|session| session.policy.restriction));
+    let restrictions = |state: &State| {
+        Vec::from_iter(state.sessions().map(|session| session.effective.restriction))
+    };
     let before = restrictions(state);
     run(state, Command::RaiseLevel { level: LEVEL_SUPPORTED });
     let Migration { amendments, kept } = Migration::plan(state).unwrap();
@@ -82,7 +83,7 @@ fn what_running_sessions_need_is_kept_and_listed_until_the_operator_changes_it()
     delete(&mut tree, &["radius"]).unwrap();
     commit_whole(&mut state, &tree);
     assert_eq!(problem(&state, state.time()), None);
-    assert_eq!(state.session(paying).unwrap().policy.restriction, Some(Restriction::Unusable));
+    assert_eq!(state.session(paying).unwrap().effective.restriction, Some(Restriction::Unusable));
 }
 
 #[test]

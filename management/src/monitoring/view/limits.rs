@@ -26,7 +26,7 @@ pub fn limit_members(
         if !subtree.contains(&limit.position) {
             return None;
         }
-        let guaranteed = session.policy.guaranteed.unwrap_or_default();
+        let guaranteed = session.effective.guaranteed.unwrap_or_default();
         Some(LimitMember {
             session: super::summary(state, member, session),
             limit: limit.name.clone(),

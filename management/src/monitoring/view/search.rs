@@ -87,7 +87,7 @@ impl SearchTerm {
 
 /// Returns the subscriber's login name, accounting name and host name.
 fn names(session: &Session) -> impl Iterator<Item = &str> {
-    let given = session.authorisation.as_ref().map(|given| given.username.as_str());
+    let given = session.authorisation.as_ref().map(|given| given.identity.username.as_str());
     let hostname = match &session.kind {
         model::SessionKind::Dhcp(lease) => Some(lease.hostname.as_str()),
         model::SessionKind::Ppp(_) | model::SessionKind::Static(_) => None,

@@ -3,7 +3,7 @@
 use api::types::config::ServiceParameter;
 use api::types::{TermSources, VolumeInfo};
 use dataplane::Networks6;
-use model::{IpNet, LoginResult, Session, SessionKind, Source, UnixMs};
+use model::{IpNet, LoginResult, Session, Source, Timeout, UnixMs};
 use raft_store::State;
 use subscribers::radius::unusable::value_in;
 
@@ -21,11 +21,12 @@ pub(super) fn sources(state: &State, session: &Session) -> Option<TermSources> {
 
 /// Returns when the Session-Timeout takes effect. For a DHCP client it is the lease time, unless a CoA has set it.
 pub(super) fn timeout_at(session: &Session) -> Option<UnixMs> {
-    if matches!(session.kind, SessionKind::Dhcp(_)) {
-        return session.policy.times_out_at;
+    match session.timeout() {
+        Timeout::None | Timeout::Lease(_) => session.overrides.times_out_at,
+        // A CoA has removed the timeout.
+        Timeout::SinceStart(u32::MAX) => None,
+        Timeout::SinceStart(seconds) => Some(session.started_at.plus_secs(seconds.into())),
     }
-    let timeout_s = session.session_timeout_s().filter(|s| *s < u32::MAX)?;
-    Some(session.started_at.plus_secs(timeout_s.into()))
 }
 
 /// Returns the byte count at which a quota of `bytes` ends, if `before` bytes preceded it. A quota of 0 is unlimited.
@@ -35,8 +36,8 @@ fn quota_end(bytes: u64, before: u64) -> Option<u64> {
 
 pub(super) fn volume(session: &Session) -> Option<VolumeInfo> {
     let quota = session.quota()?;
-    let down = session.policy.before_quota_down_bytes;
-    let up = session.policy.before_quota_up_bytes;
+    let down = session.marks.before_quota_down_bytes;
+    let up = session.marks.before_quota_up_bytes;
     Some(VolumeInfo {
         total_bytes: quota_end(quota.total_bytes, down.saturating_add(up)),
         down_bytes: quota_end(quota.down_bytes, down),
@@ -56,18 +57,17 @@ fn is_covered(state: &State, route: IpNet) -> bool {
 /// Returns the parts of a session's terms that have no effect, each with the reason.
 pub(crate) fn warnings(state: &State, session: &Session) -> Vec<String> {
     let mut all = Vec::new();
-    for problem in session.authorisation.iter().flat_map(|given| &given.terms.unusable) {
+    for problem in session.authorisation.iter().flat_map(|given| &given.answer.terms.unusable) {
         // The operator may have explained the value since the login.
         if !value_in(problem).is_some_and(|value| state.plans().explains(&value)) {
             all.push(format!("not honoured at the login: {problem}"));
         }
     }
-    if session.policy.has_failed_ipcp {
+    if session.marks.has_failed_ipcp {
         all.push(api::refusal::IPCP_FAILED.to_owned());
     }
     let delegated = session.ipv6.as_ref().and_then(|ipv6| ipv6.delegated);
-    if let Some(prefix) = session.policy.missing_prefix.filter(|prefix| Some(*prefix) != delegated)
-    {
+    if let Some(prefix) = session.marks.missing_prefix.filter(|prefix| Some(*prefix) != delegated) {
         all.push(match state.session_by_ipv6(prefix.address()) {
             Some(holder) => {
                 format!("its fixed prefix {prefix} is in use on {}", holder.line_name())
@@ -75,7 +75,7 @@ pub(crate) fn warnings(state: &State, session: &Session) -> Vec<String> {
             None => format!("its fixed prefix {prefix} was not available; restart the router"),
         });
     }
-    for route in &session.policy.withheld_routes {
+    for route in &session.effective.withheld_routes {
         all.push(match state.session_by_route(*route) {
             Some(holder) => format!("{route} is routed to {}", holder.account()),
             None => format!("{route} is not routed: it overlaps a core network, a CGNAT range, a member's address or an L2TP tunnel"),
@@ -96,7 +96,7 @@ pub(crate) fn warnings(state: &State, session: &Session) -> Vec<String> {
             Networks6::MAX
         ));
     }
-    for value in &session.policy.unusable {
+    for value in &session.effective.unusable {
         all.push(format!("RADIUS has sent {value}. {}", api::text::unusable::advice(value)));
     }
     if let Some(name) = context::settings::limit_tree(state).unknown_name(session) {
@@ -120,7 +120,7 @@ fn plan_warnings(state: &State, session: &Session) -> Vec<String> {
             let is_accepted = session
                 .authorisation
                 .as_ref()
-                .is_none_or(|given| given.terms.result == LoginResult::Accepted);
+                .is_none_or(|given| given.answer.terms.result == LoginResult::Accepted);
             let winner = if is_accepted {
                 "the plan from RADIUS".to_owned()
             } else {

@@ -7,7 +7,7 @@ use super::{archive, copy, files, parts, syslog};
 use api::types::address::NatHolders;
 use context::peer::request::Assignments;
 use model::{
-    Attachment, DhcpSession, DownReason, GroupId, NatBlock, Rate, Revision, Session, SessionId,
+    Attachment, DhcpSession, DownReason, GroupId, NatBlock, Revision, Session, SessionId,
     SessionIpv6, SessionKind, UnixMs,
 };
 use raft_store::{Change, ChangeBatch, State};
@@ -48,7 +48,6 @@ fn session(id: u64, n: u16, name: &str) -> Arc<Session> {
         username: name.to_owned(),
         address: Ipv4Addr::from_bits(0x6440_0000 + u32::from(n)),
         pool: "pool".to_owned(),
-        rate: Rate::default(),
         nat: Some(NatBlock {
             public: Ipv4Addr::from_bits(0xcb00_7100 + u32::from(n / 60)),
             first_port,
@@ -58,10 +57,12 @@ fn session(id: u64, n: u16, name: &str) -> Arc<Session> {
         nat_since: None,
         authorisation: None,
         ipv6: Some(Box::new(ipv6)),
-        policy: Default::default(),
         started_at: UnixMs(0),
         created: Revision(0),
         modified: Revision(0),
+        overrides: Default::default(),
+        marks: Default::default(),
+        effective: Default::default(),
     })
 }
 
@@ -124,7 +125,7 @@ impl Log {
 #[test]
 fn a_session_with_a_random_accounting_id_is_found_after_its_end() {
     let (mut log, mut ann) = (Log::new(), session(1, 7, "ann"));
-    Arc::make_mut(&mut ann).policy.early_id = Some(model::EarlyId(77));
+    Arc::make_mut(&mut ann).marks.early_id = Some(model::EarlyId(77));
     log.write(10, [Change::SessionUp(ann.clone())]);
     log.write(20, [down(ann)]);
     assert_eq!(log.names("203.0.113.0", Some(8200), 15), ["ann"]);

@@ -114,8 +114,8 @@ impl Survey {
             }
             let Some((limit, _)) = tree.of_session(session) else { continue };
             let node = state.group(session.group).and_then(|group| group.owner);
-            let guaranteed = session.policy.guaranteed.unwrap_or_default();
-            survey.add(tree.upwards(limit), [session.rate, guaranteed], node);
+            let guaranteed = session.effective.guaranteed.unwrap_or_default();
+            survey.add(tree.upwards(limit), [session.effective.rate, guaranteed], node);
         }
         let listed = Self::of_customers(state.subscribers(), state, tree);
         for (members, listed) in survey.members.iter_mut().zip(listed.members) {

@@ -4,8 +4,8 @@ use crate::problems::error_paths;
 use model::l2tp::CallId;
 use model::{
     AgentIds, Attachment, Authorisation, GroupId, LIMITS_MAX, MacAddr, PortId, PppSession,
-    PppTransport, Rate, Revision, Session, SessionId, SessionKind, Subscriber, Terms, UnixMs,
-    Vlans,
+    PppTransport, RadiusAnswer, Rate, Revision, Session, SessionId, SessionKind, Subscriber, Terms,
+    UnixMs, Vlans,
 };
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -35,16 +35,20 @@ fn session() -> Session {
         username: "Ann".to_owned(),
         address: [100, 64, 3, 7].into(),
         pool: "home".to_owned(),
-        rate: Rate::default(),
         nat: None,
         nat_since: None,
         extra_blocks: Vec::new(),
-        authorisation: Some(Box::new(Authorisation { terms, routes, ..Authorisation::default() })),
+        authorisation: Some(Box::new(Authorisation {
+            answer: RadiusAnswer { terms, routes, ..Default::default() },
+            ..Authorisation::default()
+        })),
         ipv6: None,
-        policy: model::SessionPolicy::default(),
         started_at: UnixMs(0),
         created: Revision(1),
         modified: Revision(1),
+        overrides: Default::default(),
+        marks: Default::default(),
+        effective: Default::default(),
     }
 }
 

@@ -132,7 +132,7 @@ async fn a_session_is_accounted_from_start_through_coa_to_disconnect() {
     let rate = (attr::TANDEM_RATE_DOWN, 5_000_000_u64.write());
     let change = [by_id(&first), rate.clone(), (attr::CLASS, vec![7])];
     assert_eq!(send_dynamic(port, Code::CoaRequest, &change).await, Answer::Done);
-    assert_eq!(state().session(first.id).unwrap().rate.down_bps, 5_000_000);
+    assert_eq!(state().session(first.id).unwrap().effective.rate.down_bps, 5_000_000);
     let unknown_user = [(attr::USER_NAME, b"nobody".to_vec()), rate];
     let refused = Answer::Refused(Some(ErrorCause::SessionContextNotFound));
     assert_eq!(send_dynamic(port, Code::CoaRequest, &unknown_user).await, refused);

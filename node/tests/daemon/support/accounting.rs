@@ -2,7 +2,9 @@
 
 use context::clock;
 use gateway::member::Member;
-use model::{Attachment, Authorisation, MacAddr, PortId, Secret, Session, Terms, Vlans};
+use model::{
+    Attachment, Authorisation, MacAddr, PortId, RadiusIdentity, Secret, Session, Terms, Vlans,
+};
 use radius::server::Received;
 use radius::{Attributes, Code};
 use raft_store::{OpReply, PppUp, SessionOp};
@@ -84,11 +86,13 @@ pub(crate) async fn connect_pppoe(member: &Member, n: u8) -> Arc<Session> {
     let proposer = Proposer::start(store, member.context.me, group.id);
     let terms = Terms { class: vec![vec![n]], ..Terms::default() };
     let authorisation = Authorisation {
-        username: format!("u{n}@isp"),
-        nas_identifier: "bng".into(),
-        is_accounted: true,
-        terms,
-        ..Authorisation::default()
+        identity: RadiusIdentity {
+            username: format!("u{n}@isp"),
+            nas_identifier: "bng".into(),
+            is_accounted: true,
+            ..Default::default()
+        },
+        answer: terms.into(),
     };
     let op = SessionOp::PppUp(PppUp {
         authorisation: Some(Box::new(authorisation)),

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::state::{AccountingKey, AccountingRecord, SessionEnd};
-use model::{AgentIds, Authorisation, Terms, Usage};
+use model::{AgentIds, Authorisation, RadiusAnswer, RadiusIdentity, Terms, Usage};
 
 fn terms() -> Terms {
     Terms {
@@ -17,18 +17,23 @@ fn terms() -> Terms {
 
 fn sample_authorisation() -> Authorisation {
     Authorisation {
-        username: "alice@isp".to_owned(),
-        nas_address: Some(Ipv4Addr::new(192, 0, 2, 1)),
-        nas_identifier: "bng".to_owned(),
-        is_accounted: true,
-        terms: terms(),
-        dns: vec![Ipv4Addr::new(9, 9, 9, 9)],
-        routes: vec!["203.0.113.0/28".parse().unwrap()],
-        dns_v6: vec![],
-        nas_port: None,
-        dhcp: None,
-        station_ids: None,
-        ..Default::default()
+        identity: RadiusIdentity {
+            username: "alice@isp".to_owned(),
+            nas_address: Some(Ipv4Addr::new(192, 0, 2, 1)),
+            nas_identifier: "bng".to_owned(),
+            is_accounted: true,
+            nas_port: None,
+            station_ids: None,
+            ..Default::default()
+        },
+        answer: RadiusAnswer {
+            terms: terms(),
+            dns: vec![Ipv4Addr::new(9, 9, 9, 9)],
+            routes: vec!["203.0.113.0/28".parse().unwrap()],
+            dns_v6: vec![],
+            dhcp: None,
+            ..Default::default()
+        },
     }
 }
 
@@ -107,7 +112,10 @@ fn ipv6_dns_servers_are_frozen() {
     let dns_v6 = vec!["2001:db8::53".parse().unwrap()];
     let mut op = ops().remove(0);
     if let SessionOp::PppUp(PppUp { authorisation, .. }) = &mut op {
-        *authorisation = Some(Box::new(Authorisation { dns_v6, ..sample_authorisation() }));
+        *authorisation = Some(Box::new(Authorisation {
+            identity: sample_authorisation().identity,
+            answer: RadiusAnswer { dns_v6, ..sample_authorisation().answer },
+        }));
     }
     let (group, node, epoch) = (GroupId(1), NodeId(7), Epoch(4));
     let command = Command::Sessions(SessionBatch { group, node, epoch, ops: vec![op] });
@@ -117,7 +125,10 @@ fn ipv6_dns_servers_are_frozen() {
 
 #[test]
 fn nas_port_and_usage_day_are_frozen() {
-    let with_port = Authorisation { nas_port: Some(0x8000_0001), ..sample_authorisation() };
+    let with_port = Authorisation {
+        identity: RadiusIdentity { nas_port: Some(0x8000_0001), ..sample_authorisation().identity },
+        answer: sample_authorisation().answer,
+    };
     let mut op = ops().remove(0);
     if let SessionOp::PppUp(PppUp { authorisation, .. }) = &mut op {
         *authorisation = Some(Box::new(with_port));

@@ -2,8 +2,8 @@
 
 use super::*;
 use model::{
-    Authorisation, Burst, DhcpSettings, LoginResult, Plan, PoolOptions, Quota, Restriction,
-    SessionPolicy, StationIds, Terms, TermsPatch, Update,
+    Authorisation, Burst, DhcpSettings, LoginResult, Plan, PoolOptions, Quota, RadiusAnswer,
+    RadiusIdentity, Restriction, StationIds, Terms, TermsPatch, Update,
 };
 
 const RATE: Rate = Rate { down_bps: 5, up_bps: 6 };
@@ -11,6 +11,11 @@ const BURST: Burst = Burst { down_bps: 1, up_bps: 2, down_ms: 3, up_ms: 4 };
 
 fn names(name: &str) -> Vec<String> {
     vec![name.to_owned()]
+}
+
+fn static_session() -> Session {
+    let kind = SessionKind::Static(model::StaticSession { mac: None, line: None, allowed: true });
+    Session { effective: model::Derived::default(), ..session(kind) }
 }
 
 fn with_services() -> Authorisation {
@@ -29,11 +34,13 @@ fn with_services() -> Authorisation {
     };
     let login = "ann".into();
     Authorisation {
-        terms,
-        accounts_services: true,
-        has_line_kbps: true,
-        login,
-        ..Authorisation::default()
+        identity: RadiusIdentity {
+            accounts_services: true,
+            has_line_kbps: true,
+            login,
+            ..Default::default()
+        },
+        answer: terms.into(),
     }
 }
 
@@ -52,24 +59,29 @@ pub(super) fn commands() -> [Command; 6] {
     };
     let quota = Some(Quota { total_bytes: 1, down_bytes: 2, up_bytes: 3 });
     let authorisation = Box::new(Authorisation {
-        terms: Terms {
-            plan: Some("gold".into()),
-            quota,
-            burst: Some(BURST),
-            result: LoginResult::Unanswered,
-            ..Terms::default()
+        identity: RadiusIdentity {
+            station_ids: Some(Box::new(StationIds {
+                port_id: "a".into(),
+                calling: "b".into(),
+                called: "c".into(),
+            })),
+            ..Default::default()
         },
-        station_ids: Some(Box::new(StationIds {
-            port_id: "a".into(),
-            calling: "b".into(),
-            called: "c".into(),
-        })),
-        dhcp: Some(DhcpSettings {
-            gateway: Some(Ipv4Addr::new(192, 0, 2, 1)),
-            prefix_len: Some(24),
-            lease_s: Some(60),
-        }),
-        ..Authorisation::default()
+        answer: RadiusAnswer {
+            terms: Terms {
+                plan: Some("gold".into()),
+                quota,
+                burst: Some(BURST),
+                result: LoginResult::Unanswered,
+                ..Terms::default()
+            },
+            dhcp: Some(DhcpSettings {
+                gateway: Some(Ipv4Addr::new(192, 0, 2, 1)),
+                prefix_len: Some(24),
+                lease_s: Some(60),
+            }),
+            ..Default::default()
+        },
     });
     let batch = |op| {
         Command::Sessions(SessionBatch {
@@ -128,22 +140,29 @@ fn the_new_fields_of_pools_subscribers_and_sessions_are_frozen() {
         Command::encode,
         Command::decode,
     );
-    let policy = SessionPolicy {
-        own_rate: model::DownAndUp { down: Some(RATE.down_bps), up: Some(RATE.up_bps) },
-        is_over_quota: true,
+    let own_rate = model::DownAndUp { down: Some(RATE.down_bps), up: Some(RATE.up_bps) };
+    let effective = model::Effective {
         plan: Some("gold".into()),
         burst: Some(BURST),
         filters: names("kids"),
         routes,
         restriction: Some(Restriction::Quota),
-        ..SessionPolicy::default()
+        ..model::Effective::default()
     };
+    let with_policy = Session {
+        overrides: model::Overrides { own_rate, ..model::Overrides::default() },
+        marks: model::Marks { is_over_quota: true, ..model::Marks::default() },
+        effective: model::Derived::new(effective),
+        ..static_session()
+    };
+    // Only the message of the policy is frozen here.
     assert_frozen(
-        vec![("with_plans.session".to_owned(), policy)],
-        |policy| {
-            field::Field::<Option<proto::SessionPolicy>>::to_wire(policy).unwrap().encode_to_vec()
+        vec![("with_plans.session".to_owned(), with_policy)],
+        |session| proto::Session::from(session).policy.unwrap().encode_to_vec(),
+        |bytes| {
+            let policy = Some(proto::SessionPolicy::decode(bytes)?);
+            proto::Session { policy, ..proto::Session::from(&static_session()) }.try_into()
         },
-        |bytes| field::Field::read(Some(proto::SessionPolicy::decode(bytes)?), "policy"),
     );
 }
 
@@ -152,7 +171,8 @@ fn the_fields_of_shared_limits_are_frozen() {
     let (limit, guaranteed) = (Some("pon".to_owned()), Some(RATE));
     let plans = vec![Plan { name: "gold".into(), guaranteed, ..Plan::default() }];
     let terms = Terms { guaranteed, ..Terms::default() };
-    let authorisation = Box::new(Authorisation { terms, ..Authorisation::default() });
+    let authorisation =
+        Box::new(Authorisation { answer: terms.into(), ..Authorisation::default() });
     let (session, terms) = (SessionId(9), Terms { limit: limit.into(), ..Terms::default() });
     let op = SessionOp::Reauthorise { session, rate: None, authorisation, usage: None };
     let (collection, key) = (Collection::Congestion, "1".to_owned());
@@ -215,7 +235,8 @@ fn the_checks_of_unusable_values_are_frozen_and_wait_for_their_level() {
     let filters = Terms { filters: names("kids"), filter_groups: vec![group], ..Terms::default() };
     let unusable_values = vec![UnusableValue::new(UnusableKind::Pool, "expired")];
     let terms = Terms { unusable_values, is_from_server: true, ..Terms::default() };
-    let authorisation = Box::new(Authorisation { terms, ..Authorisation::default() });
+    let authorisation =
+        Box::new(Authorisation { answer: terms.into(), ..Authorisation::default() });
     let op =
         SessionOp::Reauthorise { session: SessionId(9), rate: None, authorisation, usage: None };
     let batch = SessionBatch { group: GroupId(1), node: NodeId(2), epoch: Epoch(3), ops: vec![op] };

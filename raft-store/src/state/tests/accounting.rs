@@ -9,7 +9,9 @@ use crate::command::{
 };
 use crate::state::accounting::Accounting;
 use crate::{AccountingKey, AccountingRecord, SessionEnd, State};
-use model::{Authorisation, DownReason, Epoch, Session, SessionId, Terms, UnixMs, Usage};
+use model::{
+    Authorisation, DownReason, Epoch, RadiusIdentity, Session, SessionId, Terms, UnixMs, Usage,
+};
 use std::assert_matches;
 use std::sync::Arc;
 
@@ -24,7 +26,10 @@ fn cluster() -> Cluster {
 
 pub(super) fn login(terms: Terms) -> Option<Box<Authorisation>> {
     let (username, is_accounted) = ("u@isp".to_owned(), true);
-    Some(Box::new(Authorisation { username, is_accounted, terms, ..Authorisation::default() }))
+    Some(Box::new(Authorisation {
+        identity: RadiusIdentity { username, is_accounted, ..Default::default() },
+        answer: terms.into(),
+    }))
 }
 
 fn accounted(mut op: SessionOp, terms: Terms) -> SessionOp {
@@ -169,8 +174,11 @@ fn a_coa_changes_a_running_session() {
     let change = ChangeTerms::new(begun.id, Terms { down_bps: Some(500), ..terms });
     cluster.done(Command::ChangeTerms(change.clone()));
     let session = cluster.state.session(begun.id).unwrap().clone();
-    assert_eq!((session.rate.down_bps, session.rate.up_bps), (500, begun.rate.up_bps));
-    let terms = session.authorisation.as_ref().unwrap().terms.clone();
+    assert_eq!(
+        (session.effective.rate.down_bps, session.effective.rate.up_bps),
+        (500, begun.effective.rate.up_bps)
+    );
+    let terms = session.authorisation.as_ref().unwrap().answer.terms.clone();
     assert_eq!((terms.session_timeout_s, terms.class), (Some(60), vec![vec![7]]));
     assert_eq!(cluster.state.next_expiry(), Some(UnixMs((cluster.now_s + 60) * 1000)));
     cluster.done(Command::ChangeTerms(change.clone()));

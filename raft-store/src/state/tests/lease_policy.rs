@@ -75,7 +75,7 @@ fn a_policy_on_a_reserved_address_applies_to_any_holder() {
     cluster.done(Command::EditLease { address, edit: LeaseEdit::Rate(rate) });
     let first = cluster.up(lease(1, b"", None));
     assert_eq!(
-        (first.address, first.rate, is_allowed_on(&cluster, address)),
+        (first.address, first.effective.rate, is_allowed_on(&cluster, address)),
         (address, rate, false)
     );
     cluster.op(SessionOp::Decline { address, pool: "dhcp".to_owned() });
@@ -84,14 +84,14 @@ fn a_policy_on_a_reserved_address_applies_to_any_holder() {
     // The subscriber replaces its router.
     cluster.done(Command::PutPool(reserved(&[("10.0.1.7", by_mac(3))])));
     let former = cluster.up(lease(1, b"", None));
-    assert!(former.kind.is_allowed() && former.rate != rate);
-    assert_eq!(cluster.up(lease(3, b"", None)).rate, rate);
+    assert!(former.kind.is_allowed() && former.effective.rate != rate);
+    assert_eq!(cluster.up(lease(3, b"", None)).effective.rate, rate);
     assert!(!is_allowed_on(&cluster, address));
     cluster.done(allow(address, true));
     assert!(is_allowed_on(&cluster, address));
     let faster = Rate { down_bps: 9, up_bps: 9 };
     cluster.done(Command::EditLease { address, edit: LeaseEdit::Rate(faster) });
-    assert_eq!(cluster.state.session_by_address(address).unwrap().rate, faster);
+    assert_eq!(cluster.state.session_by_address(address).unwrap().effective.rate, faster);
 }
 
 #[test]
@@ -101,9 +101,9 @@ fn a_rate_on_a_dynamic_address_ends_with_the_lease() {
     let (address, rate) = (session.address, Rate { down_bps: 7, up_bps: 7 });
     cluster.done(Command::EditLease { address, edit: LeaseEdit::Rate(rate) });
     cluster.up(SessionOp::LeaseRenew { session: session.id, lease_s: 600 });
-    assert_eq!(cluster.state.session(session.id).unwrap().rate, rate);
+    assert_eq!(cluster.state.session(session.id).unwrap().effective.rate, rate);
     cluster.down(session.id);
-    assert_eq!(cluster.up(lease(1, b"", None)).rate, dhcp_pool().rate);
+    assert_eq!(cluster.up(lease(1, b"", None)).effective.rate, dhcp_pool().rate);
     assert_eq!(cluster.state.lease_policies().count(), 0);
 }
 

@@ -2,7 +2,7 @@
 
 use super::fixture::*;
 use crate::command::{Command, LEVEL_HOSTS_AND_LINES, LeaseGrant, PppUp, SessionLimits, SessionOp};
-use model::{AgentIds, Authorisation, Reservation, ReservationKey};
+use model::{AgentIds, Authorisation, RadiusIdentity, Reservation, ReservationKey};
 
 /// Returns an option 82 with the given circuit ID.
 fn line(name: &str) -> Vec<u8> {
@@ -30,7 +30,10 @@ fn connect(n: u8, sid: u16, user: &str, circuit_id: &str, name: &str) -> Session
         *agent = AgentIds::new(circuit_id.as_bytes(), b"");
         *limits = SessionLimits { per_host: 1, per_line: 0, per_user: 1, deny: false };
         let username = name.to_owned();
-        *authorisation = Some(Box::new(Authorisation { username, ..Authorisation::default() }));
+        *authorisation = Some(Box::new(Authorisation {
+            identity: RadiusIdentity { username, ..Default::default() },
+            ..Authorisation::default()
+        }));
     }
     op
 }

@@ -6,7 +6,9 @@ use crate::command::{
     AccountingUpdate, Command, LEVEL_HISTORY, LEVEL_SAFE_DEFAULTS, OpReply, PppUp, SessionOp,
 };
 use crate::{PastSession, State};
-use model::{AgentIds, Authorisation, DownReason, Epoch, SessionId, Subscriber, Usage};
+use model::{
+    AgentIds, Authorisation, DownReason, Epoch, RadiusIdentity, SessionId, Subscriber, Usage,
+};
 
 /// Returns a cluster at the level that adds the history.
 fn cluster() -> Cluster {
@@ -75,7 +77,10 @@ fn history_is_keyed_by_accounting_name_or_mac_address() {
     let mut cluster = cluster();
     let mut op = pppoe(1, 1, "ANN");
     if let SessionOp::PppUp(PppUp { authorisation, .. }) = &mut op {
-        let given = Authorisation { username: "ann".to_owned(), ..Authorisation::default() };
+        let given = Authorisation {
+            identity: RadiusIdentity { username: "ann".to_owned(), ..Default::default() },
+            ..Authorisation::default()
+        };
         *authorisation = Some(Box::new(given));
     }
     let begun = [cluster.up(op).id, cluster.up(lease(2, b"", None)).id];

@@ -6,8 +6,8 @@ use crate::command::{
     ChangeTerms, Command, LEVEL_CUSTOMERS, LEVEL_PLANS, LEVEL_SOURCES, PppUp, SessionOp,
 };
 use model::{
-    Authorisation, EarlyId, Plan, PlanSet, Pool, PoolOptions, Rate, Restriction, SessionId,
-    Subscriber, Terms,
+    Authorisation, EarlyId, Plan, PlanSet, Pool, PoolOptions, RadiusIdentity, Rate, Restriction,
+    SessionId, Subscriber, Terms,
 };
 
 fn rate(down_bps: u64) -> Rate {
@@ -41,7 +41,8 @@ fn naming(plan: &str) -> Terms {
 }
 
 fn login(n: u8, name: &str, terms: Terms, rate: Option<Rate>) -> SessionOp {
-    let authorisation = Some(Box::new(Authorisation { terms, ..Authorisation::default() }));
+    let authorisation =
+        Some(Box::new(Authorisation { answer: terms.into(), ..Authorisation::default() }));
     SessionOp::PppUp(PppUp { authorisation, rate, ..PppUp::new(at(n), n.into(), name) })
 }
 
@@ -50,7 +51,7 @@ fn coa(session: SessionId, terms: Terms, down_bps: Option<u64>) -> Command {
 }
 
 fn rates(c: &Cluster) -> Vec<u64> {
-    c.state.sessions().map(|session| session.rate.down_bps).collect()
+    c.state.sessions().map(|session| session.effective.rate.down_bps).collect()
 }
 
 #[test]
@@ -138,16 +139,19 @@ fn each_cause_restricts_a_running_session_until_it_is_gone() {
     ];
     for (cause, restrict, lift) in rows {
         c.done(restrict);
-        assert_eq!(c.state.session(session).unwrap().policy.restriction, Some(cause));
+        assert_eq!(c.state.session(session).unwrap().effective.restriction, Some(cause));
         c.done(lift);
-        assert_eq!(c.state.session(session).unwrap().policy.restriction, None, "{cause:?}");
+        assert_eq!(c.state.session(session).unwrap().effective.restriction, None, "{cause:?}");
     }
 }
 
 #[test]
 fn the_record_of_each_name_of_a_session_can_restrict_it() {
     let mut c = cluster_at(LEVEL_SOURCES);
-    let given = Authorisation { username: "bob".into(), ..Authorisation::default() };
+    let given = Authorisation {
+        identity: RadiusIdentity { username: "bob".into(), ..Default::default() },
+        ..Authorisation::default()
+    };
     let up = PppUp { authorisation: Some(given.into()), ..PppUp::new(at(1), 1, "ANN") };
     let session = c.up(SessionOp::PppUp(up)).id;
     let put = |name, is_restricted| {
@@ -156,19 +160,22 @@ fn the_record_of_each_name_of_a_session_can_restrict_it() {
     for name in ["ann", "bob", "ANN"] {
         for is_restricted in [true, false] {
             c.done(put(name, is_restricted));
-            let restriction = c.state.session(session).unwrap().policy.restriction;
+            let restriction = c.state.session(session).unwrap().effective.restriction;
             assert_eq!(restriction, is_restricted.then_some(Restriction::Customer), "{name}");
         }
     }
     c.done(put("bob", true));
-    assert!(c.state.session(session).unwrap().policy.restriction.is_some(), "beside ANN");
+    assert!(c.state.session(session).unwrap().effective.restriction.is_some(), "beside ANN");
 }
 
 #[test]
 fn a_session_is_found_by_either_form_of_its_accounting_id_until_it_ends() {
     let mut c = cluster_at(LEVEL_SOURCES);
     for (n, early_id) in [(1, None), (2, Some(EarlyId(7)))] {
-        let given = Authorisation { early_id, ..Authorisation::default() };
+        let given = Authorisation {
+            identity: RadiusIdentity { early_id, ..Default::default() },
+            ..Authorisation::default()
+        };
         let up = PppUp { authorisation: Some(given.into()), ..PppUp::new(at(n), n.into(), "ann") };
         let session = c.up(SessionOp::PppUp(up)).id;
         let text = c.state.session(session).unwrap().accounting_id();

@@ -81,7 +81,7 @@ fn a_static_subscriber_must_be_in_an_ipoe_subnet() {
     assert_eq!(cluster.refused(Command::PutStatic(unknown)), Refusal::UnknownGroup);
     for address in ["10.0.1.2", "10.0.1.200"] {
         let session = subscriber_of(&mut cluster, put(address, FREE, None));
-        assert_eq!(session.rate, dhcp_pool().rate, "the pool's rate");
+        assert_eq!(session.effective.rate, dhcp_pool().rate, "the pool's rate");
         assert_eq!((session.username.as_str(), session.pool.as_str()), (address, "dhcp"));
         assert!(!session.attachment.is_known());
         assert_matches!(cluster.changes[..], [Change::SessionUp(_)]);
@@ -165,7 +165,7 @@ fn edits_change_one_setting_and_are_idempotent() {
     let first = subscriber_of(&mut cluster, put("10.0.1.2", FREE, Some(at(1))));
     let rate = Rate { down_bps: 7, up_bps: 8 };
     for (what, allowed, mac, rate) in [
-        (StaticEdit::Allow(false), false, None, first.rate),
+        (StaticEdit::Allow(false), false, None, first.effective.rate),
         (StaticEdit::Rate(rate), false, None, rate),
         (StaticEdit::Bind(at(1).mac), false, Some(at(1).mac), rate),
         (StaticEdit::Allow(true), true, Some(at(1).mac), rate),
@@ -173,12 +173,15 @@ fn edits_change_one_setting_and_are_idempotent() {
     ] {
         let session = subscriber_of(&mut cluster, edit("10.0.1.2", what));
         assert_eq!(session.kind, SessionKind::Static(StaticSession { mac, line: None, allowed }));
-        assert_eq!((session.rate, session.id, session.attachment), (rate, first.id, at(1)));
+        assert_eq!(
+            (session.effective.rate, session.id, session.attachment),
+            (rate, first.id, at(1))
+        );
         subscriber_of(&mut cluster, edit("10.0.1.2", what));
         assert_eq!(cluster.changes, [], "{what:?} again");
     }
     // An update without a rate keeps the current one.
-    assert_eq!(subscriber_of(&mut cluster, put("10.0.1.2", FREE, None)).rate, rate);
+    assert_eq!(subscriber_of(&mut cluster, put("10.0.1.2", FREE, None)).effective.rate, rate);
     let unknown = edit("10.0.1.9", StaticEdit::Unbind);
     assert_eq!(cluster.refused(unknown), Refusal::UnknownStatic);
     cluster.up(lease(2, b"", Some("10.0.1.9")));

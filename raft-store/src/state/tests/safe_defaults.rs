@@ -24,7 +24,7 @@ fn cluster_with_gold() -> Cluster {
 }
 
 fn authorised(terms: Terms) -> Option<Box<Authorisation>> {
-    Some(Box::new(Authorisation { terms, ..Authorisation::default() }))
+    Some(Box::new(Authorisation { answer: terms.into(), ..Authorisation::default() }))
 }
 
 fn login(n: u8, name: &str, terms: Terms) -> SessionOp {
@@ -39,7 +39,7 @@ fn naming(plan: &str) -> Terms {
 }
 
 fn restriction(c: &Cluster, id: SessionId) -> Option<Restriction> {
-    c.state.session(id).unwrap().policy.restriction
+    c.state.session(id).unwrap().effective.restriction
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn sessions_are_counted_by_unusable_value_until_it_exists() {
     c.done(put([plan("gold", 100), plan("new", 50)], KnownNames::default()));
     assert_eq!(c.state.unusable_values().len(), 0);
     assert_eq!(
-        (restriction(&c, ids[0]), c.state.session(ids[0]).unwrap().rate.down_bps),
+        (restriction(&c, ids[0]), c.state.session(ids[0]).unwrap().effective.rate.down_bps),
         (None, 50)
     );
 }
@@ -136,11 +136,14 @@ fn only_a_deactivation_after_the_migration_restricts_a_session() {
         })
     };
     c.done(deactivate(earlier));
-    let rate = c.state.session(earlier).unwrap().rate;
+    let rate = c.state.session(earlier).unwrap().effective.rate;
 
     c.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
     c.done(put([plan("gold", 100)], KnownNames::default()));
     c.done(deactivate(later));
-    assert_eq!((restriction(&c, earlier), c.state.session(earlier).unwrap().rate), (None, rate));
+    assert_eq!(
+        (restriction(&c, earlier), c.state.session(earlier).unwrap().effective.rate),
+        (None, rate)
+    );
     assert_eq!(restriction(&c, later), Some(Restriction::NoService));
 }

@@ -47,7 +47,7 @@ fn a_pppoe_session_comes_up_with_everything_it_needs() {
     assert_eq!((session.address, session.pool.as_str()), (ip("10.0.0.10"), "ppp"));
     let block = session.nat.unwrap();
     assert_eq!((block.public, block.first_port), (ip("198.51.100.1"), 16_384));
-    assert_eq!(session.rate, Rate { down_bps: 10, up_bps: 1 }, "the pool's");
+    assert_eq!(session.effective.rate, Rate { down_bps: 10, up_bps: 1 }, "the pool's");
     assert_eq!(session.started_at, UnixMs(1_000_000));
     assert_eq!(cluster.state.group(EAST).unwrap().revision, session.created);
     assert_eq!(cluster.state.session_by_pppoe(EAST, 7), Some(&session));
@@ -79,7 +79,7 @@ fn a_conditional_change_needs_the_expected_revision() {
         cluster.refused(to(session.modified, 6)),
         Refusal::SessionConflict { revision: now }
     );
-    assert_eq!(cluster.state.session(session.id).unwrap().rate.down_bps, 5);
+    assert_eq!(cluster.state.session(session.id).unwrap().effective.rate.down_bps, 5);
     assert_eq!(
         cluster.state.document_count(Collection::Audit),
         1,
@@ -100,9 +100,9 @@ fn the_rate_comes_from_the_request_then_the_subscriber_then_the_pool() {
     if let SessionOp::PppUp(PppUp { rate: requested, .. }) = &mut with_rate {
         *requested = rate(30);
     }
-    assert_eq!(cluster.up(with_rate).rate.down_bps, 30);
-    assert_eq!(cluster.up(pppoe(2, 2, "alice")).rate.down_bps, 20);
-    assert_eq!(cluster.up(pppoe(3, 3, "bob")).rate.down_bps, 10);
+    assert_eq!(cluster.up(with_rate).effective.rate.down_bps, 30);
+    assert_eq!(cluster.up(pppoe(2, 2, "alice")).effective.rate.down_bps, 20);
+    assert_eq!(cluster.up(pppoe(3, 3, "bob")).effective.rate.down_bps, 10);
 }
 
 #[test]
@@ -392,7 +392,7 @@ fn operators_change_and_end_sessions_without_an_epoch() {
     let rate = Rate { down_bps: 99, up_bps: 98 };
     cluster.done(Command::SetRate { session: session.id, rate });
     let changed = Arc::clone(cluster.state.session(session.id).unwrap());
-    assert_eq!(changed.rate, rate);
+    assert_eq!(changed.effective.rate, rate);
     assert_eq!(cluster.changes, [Change::SessionChanged(changed)]);
     assert_eq!(cluster.state.group(EAST).unwrap().revision, cluster.state.applied());
     let reason = DownReason::AdminReset;

@@ -8,8 +8,8 @@ use crate::command::{
     PppUp, Refusal, SessionOp,
 };
 use model::{
-    Authorisation, DownReason, GroupService, Ipv4Net, NatPool, Plan, Pool, Quota, Rate,
-    Restriction, Service, Session, SessionId, Source, Subscriber, Terms, Usage,
+    Authorisation, DownReason, GroupService, Ipv4Net, NatPool, Plan, Pool, Quota, RadiusIdentity,
+    Rate, Restriction, Service, Session, SessionId, Source, Subscriber, Terms, Usage,
 };
 
 fn rate(down_bps: u64) -> Rate {
@@ -17,7 +17,7 @@ fn rate(down_bps: u64) -> Rate {
 }
 
 fn authorised(terms: Terms) -> Box<Authorisation> {
-    Box::new(Authorisation { terms, ..Authorisation::default() })
+    Box::new(Authorisation { answer: terms.into(), ..Authorisation::default() })
 }
 
 fn renewed() -> Terms {
@@ -51,7 +51,8 @@ fn the_upgrade_changes_no_rate_filter_or_restriction() {
     // At this level it waits for ann's next login.
     c.done(Command::PutPool(Pool { rate: rate(20), ..ppp_pool() }));
     let terms = |c: &Cluster| -> Vec<_> {
-        let of = |s: &Session| (s.rate.down_bps, s.filters().count(), s.policy.restriction);
+        let of =
+            |s: &Session| (s.effective.rate.down_bps, s.filters().count(), s.effective.restriction);
         c.state.sessions().map(|s| of(s)).collect()
     };
     let want = [(5, 1, Some(Restriction::Filter)), (10, 0, None), (100, 0, None), (7, 0, None)];
@@ -74,7 +75,7 @@ fn any_spelling_finds_a_customer_unless_two_records_differ_only_in_it() {
     let mut c = cluster_at(LEVEL_SOURCES);
     let ids =
         [(1, "ÄNN "), (2, "änn"), (3, "Änn")].map(|(n, name)| c.up(pppoe(n, n.into(), name)).id);
-    let restricted = |c: &Cluster| ids.map(|id| session(c, id).policy.restriction.is_some());
+    let restricted = |c: &Cluster| ids.map(|id| session(c, id).effective.restriction.is_some());
     c.done(Command::PutSubscriber(Subscriber { is_restricted: true, ..subscriber("Änn", None) }));
     assert_eq!(restricted(&c), [true; 3]);
     c.done(Command::PutSubscriber(subscriber("änn", None)));
@@ -163,7 +164,7 @@ fn a_new_volume_at_a_renewal_counts_from_the_last_report() {
             rate: None,
             authorisation: authorised(volume(bytes)),
         });
-        assert_eq!(session(&c, id).policy.before_quota_down_bytes, want);
+        assert_eq!(session(&c, id).marks.before_quota_down_bytes, want);
     }
 }
 
@@ -228,7 +229,8 @@ fn an_upload_policy_brings_its_filters_and_its_restriction() {
     c.done(put([blocked, plan("gold", 100)]));
     let gold = Terms { plan: Some("gold".into()), ..Terms::default() };
     let id = c.up(dhcp(1, Terms { upload_plan: Some("blocked".into()), ..gold.clone() }, None)).id;
-    let terms = |c: &Cluster| (session(c, id).policy.restriction, session(c, id).filters().count());
+    let terms =
+        |c: &Cluster| (session(c, id).effective.restriction, session(c, id).filters().count());
     assert_eq!(terms(&c), (Some(Restriction::Plan), 1));
     c.done(coa(id, gold));
     assert_eq!(terms(&c), (None, 0));
@@ -264,8 +266,11 @@ fn a_deactivation_compares_rates_and_not_their_spelling() {
 fn a_stop_is_found_by_host_and_by_user_until_it_is_delivered() {
     let mut c = cluster_at(LEVEL_SOURCES);
     let authorisation = Some(Box::new(Authorisation {
-        username: "ann".into(),
-        is_accounted: true,
+        identity: RadiusIdentity {
+            username: "ann".into(),
+            is_accounted: true,
+            ..Default::default()
+        },
         ..Authorisation::default()
     }));
     let id =

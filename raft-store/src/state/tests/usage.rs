@@ -8,7 +8,7 @@ use crate::command::{
     AccountingUpdate, Command, DayNote, LEVEL_CHECKPOINTS, LEVEL_CUSTOMERS, OpReply, PppUp,
     Refusal, SessionOp,
 };
-use model::{AgentIds, Authorisation, DownReason, Epoch, SessionId, UnixMs, Usage};
+use model::{AgentIds, Authorisation, DownReason, Epoch, RadiusIdentity, SessionId, UnixMs, Usage};
 
 const DAY: u32 = 20_000;
 
@@ -179,7 +179,10 @@ fn usage_is_keyed_by_accounting_name() {
     let mut cluster = cluster();
     let mut op = pppoe(1, 1, "ANN");
     if let SessionOp::PppUp(PppUp { authorisation, .. }) = &mut op {
-        let auth = Authorisation { username: "ann".to_owned(), ..Authorisation::default() };
+        let auth = Authorisation {
+            identity: RadiusIdentity { username: "ann".to_owned(), ..Default::default() },
+            ..Authorisation::default()
+        };
         *authorisation = Some(Box::new(auth));
     }
     let session = cluster.up(op).id;
@@ -228,7 +231,10 @@ fn each_session_has_a_nas_port_of_its_own_and_a_host_keeps_it() {
     let mut connect = |n: u8, sid, replaces| {
         let host = super::fixture::at(n);
         let port = cluster.state.free_nas_port(EAST, &host, &none, "u", replaces);
-        let auth = Authorisation { nas_port: Some(port), ..Authorisation::default() };
+        let auth = Authorisation {
+            identity: RadiusIdentity { nas_port: Some(port), ..Default::default() },
+            ..Authorisation::default()
+        };
         let mut op = pppoe(n, sid, "u");
         if let SessionOp::PppUp(PppUp { authorisation, limits, .. }) = &mut op {
             *authorisation = Some(Box::new(auth));

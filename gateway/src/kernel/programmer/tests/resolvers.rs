@@ -2,7 +2,7 @@
 
 use super::shared_limits::{GROUP, commit, propose, site};
 use super::*;
-use model::{Attachment, Authorisation, Epoch, MacAddr, Vlans};
+use model::{Attachment, Authorisation, Epoch, MacAddr, RadiusAnswer, Vlans};
 use raft_store::{PppUp, SessionBatch, SessionOp};
 use serde_json::json;
 
@@ -25,7 +25,10 @@ async fn the_walled_garden_has_the_dns_servers_of_the_pools_and_sessions_unless_
     assert_eq!(servers_at(commit(&store, json!({})).await).await, ["10.0.0.53"; 2]);
 
     let line = Attachment { port: PortId(1), vlans: Vlans::NONE, mac: MacAddr([2, 0, 0, 0, 0, 1]) };
-    let given = Authorisation { dns: vec![[10, 0, 0, 54].into()], ..Authorisation::default() };
+    let given = Authorisation {
+        answer: RadiusAnswer { dns: vec![[10, 0, 0, 54].into()], ..Default::default() },
+        ..Authorisation::default()
+    };
     let up = PppUp { authorisation: Some(Box::new(given)), ..PppUp::new(line, 1, "u1".to_owned()) };
     let ops = vec![SessionOp::PppUp(up)];
     let batch = SessionBatch { group: GROUP, node: NodeId(1), epoch: Epoch(1), ops };

@@ -51,7 +51,10 @@ fn is_ppp(session: &Session) -> bool {
 }
 
 fn is_in_walled_garden(session: &Session) -> bool {
-    session.authorisation.as_ref().is_some_and(|own| own.terms.result == LoginResult::Rejected)
+    session
+        .authorisation
+        .as_ref()
+        .is_some_and(|own| own.answer.terms.result == LoginResult::Rejected)
 }
 
 impl<'a> Claims<'a> {
@@ -239,8 +242,8 @@ impl<'a> Claims<'a> {
         if let Some(grant) = self.grant {
             let wanted = Ipv6Use::ALL.into_iter().filter_map(|kind| grant.ipv6.as_ref()?.get(kind));
             networks.extend(wanted.map(IpNet::from));
-            networks.extend(grant.authorisation.routes.iter().copied().map(IpNet::from));
-            networks.extend(grant.authorisation.routes_v6.iter().copied().map(IpNet::from));
+            networks.extend(grant.authorisation.answer.routes.iter().copied().map(IpNet::from));
+            networks.extend(grant.authorisation.answer.routes_v6.iter().copied().map(IpNet::from));
         }
         if let Some(customer) = self.customer() {
             networks.extend(customer.prefix.map(IpNet::from));

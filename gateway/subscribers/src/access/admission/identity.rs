@@ -3,8 +3,8 @@
 use super::{AccessFacts, Application, Login};
 use config::{DhcpLogin, RadiusConfig, TemplateValues};
 use model::{
-    Authorisation, EarlyId, GroupId, GroupService, LoginResult, SecretOctets, Session, SessionKind,
-    StationIds,
+    Authorisation, EarlyId, GroupId, GroupService, LoginResult, RadiusAnswer, RadiusIdentity,
+    SecretOctets, Session, SessionKind, StationIds,
 };
 use ppp::Credentials;
 use raft_store::{SessionOp, State};
@@ -96,7 +96,7 @@ pub(super) fn of(
     {
         names.early_id = None;
     }
-    Some((credentials, names))
+    Some((credentials, Authorisation { identity: names, answer: RadiusAnswer::default() }))
 }
 
 /// Makes credentials for an IPoE host, which has none: PAP with a configured password, or else with the name. Also
@@ -121,13 +121,13 @@ fn names(
     values: TemplateValues<'_>,
     config: &RadiusConfig,
     state: &State,
-) -> Authorisation {
+) -> RadiusIdentity {
     let formats = &config.formats;
     let [port_id, calling, called] =
         [&formats.nas_port_id, &formats.calling_station_id, &formats.called_station_id]
             .map(|template| values.render(template).unwrap_or_default().0);
     let ids = StationIds { port_id, calling, called };
-    Authorisation {
+    RadiusIdentity {
         username: username.to_owned(),
         nas_address: config.nas_address(),
         nas_identifier: config.nas_identifier(state.cluster_id()),
@@ -135,7 +135,7 @@ fn names(
         station_ids: if ids == StationIds::default() { None } else { Some(Box::new(ids)) },
         accounts_services: config.accounting.services,
         has_line_kbps: formats.line_rate_kbit,
-        ..Authorisation::default()
+        ..RadiusIdentity::default()
     }
 }
 
@@ -149,7 +149,7 @@ pub(crate) fn start_accounting(
         return None;
     }
     // A rejected subscriber has not proved its name, unless the name comes from its line or MAC address.
-    let result = session.authorisation.as_ref().map(|given| given.terms.result);
+    let result = session.authorisation.as_ref().map(|given| given.answer.terms.result);
     let is_lease = matches!(session.kind, SessionKind::Dhcp(_));
     if result == Some(LoginResult::Rejected) && !is_lease {
         return None;
@@ -191,5 +191,8 @@ pub(super) fn in_walled_garden(login: &Login) -> Option<Authorisation> {
     // The session must get nothing of the customer whose name the subscriber claims.
     let mut username = format!("{UNAUTHENTICATED}{}", login.credentials.username());
     username.truncate(username.floor_char_boundary(USERNAME_BYTES_MAX));
-    Some(Authorisation { username, is_accounted: false, ..login.names.clone() })
+    Some(Authorisation {
+        identity: RadiusIdentity { username, is_accounted: false, ..login.names.identity.clone() },
+        answer: login.names.answer.clone(),
+    })
 }

@@ -13,7 +13,7 @@ use crate::access::login::Grant;
 use dhcp::Commit;
 use dhcp::wire::{Message, MessageType, code};
 use model::{
-    AgentIds, Attachment, DhcpClient, DownReason, GroupService, Pool, Session, SessionId,
+    AgentIds, Attachment, DhcpClient, DownReason, Inheritance, Pool, Session, SessionId,
     SessionKind, fold_name,
 };
 use platform::Bug;
@@ -47,21 +47,16 @@ pub(super) fn ops(
             let mut authorisation = None;
             let mut ipv6 = None;
             if let Some(grant) = grant {
-                rate = grant.rate(pool.group, pool.service, state);
+                rate = grant.own_rate;
                 authorisation = Some(Box::new(grant.authorisation.clone()));
                 // `router` is the relay agent in front of the client, if any. It is known to forward IPv6 only if the
                 // pool has IPv6, so otherwise the prefixes from RADIUS are left out.
                 if router.is_none() || pool.ipv6.is_some() {
                     ipv6 = grant.ipv6.clone().map(Box::new);
                 }
-            } else if let Some(session) = lease_of(state, pool.group, &key.attachment)
-                && session.authorisation.is_some()
-            {
-                // A host that only changes its address is not reauthorised, so its new session keeps the RADIUS
-                // attributes of the old one, with any changes by CoA. Only a rate that was set for the session itself
-                // is copied. Any other rate is derived again.
-                rate = session.policy.own_rate_pair();
-                authorisation = session.current_authorisation();
+            } else if let Some(session) = lease_of(state, pool.group, &key.attachment) {
+                // A host that only changes its address is not reauthorised.
+                Inheritance { authorisation, own_rate: rate } = session.inheritance();
             }
 
             vec![SessionOp::LeaseGrant(LeaseGrant {
@@ -130,7 +125,7 @@ fn lacking_networks(session: &Session, payload: &[u8], state: &State) -> Vec<IpA
     {
         lacking.push(address.into());
     }
-    if let Some(prefix) = session.policy.missing_prefix.or_else(|| customer?.prefix)
+    if let Some(prefix) = session.marks.missing_prefix.or_else(|| customer?.prefix)
         && session.ipv6.as_ref().is_some_and(|ipv6| ipv6.delegated != Some(prefix))
     {
         lacking.push(prefix.address().into());
@@ -214,7 +209,8 @@ pub(super) fn address_problem(
 
 /// Returns whether the server has named another customer than that of a client's session.
 fn is_renamed(session: &Session, grant: &Grant) -> bool {
-    let is_other = fold_name(session.account()) != fold_name(&grant.authorisation.username);
+    let is_other =
+        fold_name(session.account()) != fold_name(&grant.authorisation.identity.username);
     grant.is_named && is_other && session.authorisation.is_some()
 }
 
@@ -227,10 +223,10 @@ pub(super) fn reauthorisation(
     let old = session.authorisation.as_deref()?;
     let new = &grant.authorisation;
     let has_changed = if Bug::RenewalIgnoresReply.is_planted() {
-        old.terms.result != new.terms.result
+        old.answer.terms.result != new.answer.terms.result
     } else {
         // An accept after a reject is stored even if its attributes are the same.
-        old.with_answer_of(new) != *old || session.policy.is_rejected
+        old.answer != new.answer || session.marks.is_rejected
     };
     // The daily accept is stored even if nothing has changed, because its time counts.
     if !has_changed && !state.is_accept_outdated(session) {
@@ -238,7 +234,7 @@ pub(super) fn reauthorisation(
     }
     Some(SessionOp::Reauthorise {
         session: session.id,
-        rate: grant.rate(session.group, GroupService::Dhcp, state),
+        rate: grant.own_rate,
         authorisation: Box::new(grant.authorisation.clone()),
         usage: None,
     })

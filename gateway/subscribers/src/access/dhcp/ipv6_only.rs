@@ -130,7 +130,7 @@ fn host_up(
         address: grant.and_then(|grant| grant.address).or(kept_address),
         lease_s: lease_s(pool, grant.map(|grant| &grant.authorisation)),
         pool: Some(pool.name.clone()),
-        rate: grant.and_then(|grant| grant.rate(pool.group, pool.service, state)),
+        rate: grant.and_then(|grant| grant.own_rate),
         authorisation: grant.map(|grant| Box::new(grant.authorisation.clone())),
         ipv6: ipv6.map(Box::new),
         relay_info,

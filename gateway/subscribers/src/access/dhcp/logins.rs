@@ -262,7 +262,7 @@ impl DhcpAccess {
                 if is_admitted {
                     // The message is handled again, and now finds the remembered decision.
                     self.on_message(wire, from, s_tag, &udp, state, now);
-                } else if lease.is_some_and(|lease| !lease.policy.is_rejected) {
+                } else if lease.is_some_and(|lease| !lease.marks.is_rejected) {
                     self.serve(wire, Ingress { from, s_tag }, &udp, None, state, now);
                 }
             }
@@ -274,7 +274,7 @@ impl DhcpAccess {
             }
             Trigger::Renewal(id) => {
                 if let Some(session) = state.session(id)
-                    && (is_admitted || !session.policy.is_rejected)
+                    && (is_admitted || !session.marks.is_rejected)
                 {
                     ipv6_only::extend(wire, session, grant.as_deref(), state);
                 }
@@ -299,7 +299,7 @@ fn mark_rejected(wire: &mut Wire, host: Attachment, state: &State) {
         return wire.propose(Pending::Nothing, op);
     }
     if let Some(session) = running.or_else(|| Some(&state.kept_lease_of(wire.group, host)?.session))
-        && !session.policy.is_rejected
+        && !session.marks.is_rejected
         // A reject for another line says nothing about the lease's customer.
         && !wire.admission.line_of(host).is_some_and(|line| session.agent_ids().is_other_line(line))
     {
@@ -311,7 +311,7 @@ fn mark_rejected(wire: &mut Wire, host: Attachment, state: &State) {
 fn needs_reauthorisation(session: &Session, line: &AgentIds, state: &State) -> bool {
     let is_same_line = holds_for(&session.agent_ids(), line);
     // After a reject, only an accept extends the lease.
-    state.renewal_needs_radius(session) || session.policy.is_rejected || !is_same_line
+    state.renewal_needs_radius(session) || session.marks.is_rejected || !is_same_line
 }
 
 /// Returns the session of a host that has a DHCPv4 lease.

@@ -35,7 +35,7 @@ pub(super) fn candidates<'a>(
     let authorisation = grant.map(|grant| &grant.authorisation);
     let selection = PoolSelection {
         vlan: host.vlans.outer,
-        username: authorisation.map_or("", |given| &given.username),
+        username: authorisation.map_or("", |given| &given.identity.username),
         service_name: "",
     };
     let named = [
@@ -53,8 +53,10 @@ pub(super) fn candidates<'a>(
 
 /// Returns whether the server's new answer puts a client into another pool than that of its session.
 pub(super) fn needs_other_pool(session: &Session, grant: &Grant, state: &State) -> bool {
-    let Some(old) = session.authorisation.as_ref().map(|given| &given.terms) else { return false };
-    let new = &grant.authorisation.terms;
+    let Some(old) = session.authorisation.as_ref().map(|given| &given.answer.terms) else {
+        return false;
+    };
+    let new = &grant.authorisation.answer.terms;
     let user = state.subscriber_by_login(&session.username);
 
     // Only a changed answer moves a client. Otherwise a client whose relay agent does not fit the named pool would lose

@@ -17,8 +17,8 @@ use context::settings::running;
 use context::settings::users::is_suspended;
 use dhcp::wire::{Message, MessageType};
 use model::{
-    Attachment, DhcpClient, DownReason, GroupId, Ipv6Request, Ipv6Use, Pool, Session, SessionId,
-    SessionKind, Tick,
+    Attachment, DhcpClient, DownReason, GroupId, Inheritance, Ipv6Request, Ipv6Use, Pool, Session,
+    SessionId, SessionKind, Tick,
 };
 use platform::Bug;
 use raft_store::{CustomerNames, KeptLease, LeaseGrant, Refusal, SessionOp, State};
@@ -288,15 +288,25 @@ impl DhcpAccess {
             return self.force_renew(wire, previous, state);
         }
 
-        // Without a new answer, the successor inherits the last Access-Accept, with the changes that CoA has made.
-        let mut last = if grant.is_none() { previous.current_authorisation() } else { None };
+        let Inheritance { mut authorisation, own_rate } = match grant {
+            Some(grant) => Inheritance {
+                authorisation: Some(Box::new(grant.authorisation.clone())),
+                own_rate: grant.own_rate,
+            },
+            None => previous.inheritance(),
+        };
         // Every renewal asks RADIUS only if the session has a Session-Timeout. Add one, or the unconfirmed
         // authorisation would last for a day.
-        if uses_radius && let Some(last) = &mut last {
-            last.terms.session_timeout_s.get_or_insert(running(state).config.radius.retry_s());
+        if is_unanswered && let Some(last) = &mut authorisation {
+            last.answer
+                .terms
+                .session_timeout_s
+                .get_or_insert(running(state).config.radius.retry_s());
         }
 
-        let Some(pool) = state.pool(&previous.pool) else { return };
+        if state.pool(&previous.pool).is_none() {
+            return;
+        }
         // The client does not learn of the new session, so the lease must end when the client expects it to.
         let remaining_s = lease.expires_at.as_secs().saturating_sub(state.time().as_secs()).max(1);
         let op = SessionOp::LeaseGrant(LeaseGrant {
@@ -307,13 +317,8 @@ impl DhcpAccess {
             address: Some(previous.address),
             lease_s: u32::try_from(remaining_s).unwrap_or(u32::MAX),
             pool: Some(previous.pool.clone()),
-            rate: match grant {
-                Some(grant) => grant.rate(pool.group, pool.service, state),
-                // The session's own rate, which overrides that of its plan, is inherited with the authorisation.
-                None if last.is_some() => previous.policy.own_rate_pair(),
-                None => None,
-            },
-            authorisation: grant.map(|grant| Box::new(grant.authorisation.clone())).or(last),
+            rate: own_rate,
+            authorisation,
             // The client still uses its IPv6 prefixes, so it gets them again unless RADIUS assigns others.
             ipv6: grant.and_then(|grant| grant.ipv6.clone()).or(same_ipv6(previous)).map(Box::new),
             router: lease.router,

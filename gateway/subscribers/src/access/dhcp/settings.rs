@@ -30,7 +30,7 @@ impl<'a> From<&'a model::Session> for Client<'a> {
         Self {
             authorisation: session.authorisation.as_deref(),
             address: Some(session.address),
-            is_restricted: session.policy.restriction.is_some(),
+            is_restricted: session.effective.restriction.is_some(),
         }
     }
 }
@@ -38,7 +38,7 @@ impl<'a> From<&'a model::Session> for Client<'a> {
 impl DhcpAccess {
     /// Returns the settings with which a pool's server answers a client.
     pub(super) fn config(&self, pool: &Pool, client: Client<'_>, state: &State) -> PoolConfig {
-        let dns = client.authorisation.map(|given| &given.dns).filter(|dns| !dns.is_empty());
+        let dns = client.authorisation.map(|given| &given.answer.dns).filter(|dns| !dns.is_empty());
         let mut cfg = PoolConfig {
             range: pool.range,
             extra_ranges: pool.options.extra_ranges.clone(),
@@ -57,7 +57,7 @@ impl DhcpAccess {
         };
 
         let DhcpSettings { mut gateway, mut prefix_len, .. } =
-            client.authorisation.and_then(|given| given.dhcp).unwrap_or_default();
+            client.authorisation.and_then(|given| given.answer.dhcp).unwrap_or_default();
         // RADIUS may assign an address outside all of the cluster's networks. The server then sees a pool with only
         // that address, in the network that RADIUS describes.
         if let Some(address) = client.address
@@ -111,7 +111,8 @@ fn set_option(cfg: &mut PoolConfig, code: u8, value: Vec<u8>) {
 /// Returns the lease time in seconds: the shorter of Session-Timeout and a lease time from RADIUS, or else the pool's.
 pub(in crate::access) fn lease_s(pool: &Pool, authorisation: Option<&Authorisation>) -> u32 {
     let Some(given) = authorisation else { return pool.lease_s };
-    let times = [given.terms.session_timeout_s, given.dhcp.and_then(|dhcp| dhcp.lease_s)];
+    let times =
+        [given.answer.terms.session_timeout_s, given.answer.dhcp.and_then(|dhcp| dhcp.lease_s)];
     match times.into_iter().flatten().min() {
         Some(lease_s) => lease_s.max(LEASE_S_MIN),
         None => pool.lease_s,

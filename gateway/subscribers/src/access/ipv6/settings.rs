@@ -11,7 +11,7 @@ use raft_store::State;
 
 /// Returns the URL of the captive portal options, which only a restricted session gets.
 fn captive_portal(session: Option<&Session>, state: &State) -> String {
-    let is_restricted = session.is_some_and(|session| session.policy.restriction.is_some());
+    let is_restricted = session.is_some_and(|session| session.effective.restriction.is_some());
     if is_restricted { running(state).config.walled_garden.api_url.clone() } else { String::new() }
 }
 

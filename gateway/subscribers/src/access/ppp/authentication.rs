@@ -47,7 +47,7 @@ fn needs_new_session(session: &Session, grant: &Grant, state: &State) -> bool {
     let is_other_address = grant.address.is_some_and(|address| address != session.address)
         || grant.withdraws_address(session, state);
     let is_other_customer =
-        fold_name(session.account()) != fold_name(&grant.authorisation.username);
+        fold_name(session.account()) != fold_name(&grant.authorisation.identity.username);
     is_other_address || is_other_pool || is_other_customer
 }
 
@@ -58,7 +58,7 @@ fn assigned_pool<'a>(
     state: &'a State,
 ) -> Option<&'a str> {
     let of_plan = state.named_pool((session.group, GroupService::Pppoe), given, None);
-    given.and_then(|given| given.terms.pool.as_deref()).or(of_plan)
+    given.and_then(|given| given.answer.terms.pool.as_deref()).or(of_plan)
 }
 
 impl PppLinks {
@@ -136,7 +136,7 @@ impl PppLinks {
         link.rechallenge_at = None;
         let given = link
             .session
-            .and_then(|id| state.session(id)?.authorisation.as_ref()?.rechallenge.as_ref());
+            .and_then(|id| state.session(id)?.authorisation.as_ref()?.answer.rechallenge.as_ref());
         if let Some(given) = given {
             let protocol =
                 if given.is_ms_chap { AuthProtocol::MsChapV2 } else { AuthProtocol::ChapMd5 };
@@ -218,7 +218,7 @@ fn keep_from_expiring(wire: &mut Wire, session: &Session, state: &State) {
 /// Sets a session's Session-Timeout to `timeout_s` from now. Its other attributes stay.
 fn postpone_timeout(wire: &mut Wire, session: &Session, timeout_s: u32, pending: Pending) {
     let Some(mut authorisation) = session.authorisation.clone() else { return };
-    authorisation.terms.session_timeout_s = Some(timeout_s);
+    authorisation.answer.terms.session_timeout_s = Some(timeout_s);
     let op = SessionOp::Reauthorise { session: session.id, rate: None, authorisation, usage: None };
     wire.propose(pending, op);
 }

@@ -55,7 +55,7 @@ impl Login {
         // A rejected subscriber must not get the name that it claims. A subscriber without a name may be known to the
         // server by its line alone.
         let username = if is_rejected || link.username.is_empty() {
-            granted.authorisation.username.clone()
+            granted.authorisation.identity.username.clone()
         } else {
             link.username
         };
@@ -82,7 +82,7 @@ impl Login {
             peer_magic: link.peer_magic,
             mtu,
             mru: link.mru,
-            rate: granted.rate(group, GroupService::Pppoe, state),
+            rate: granted.own_rate,
             address: granted.address,
             pool: granted.pool,
             agent,

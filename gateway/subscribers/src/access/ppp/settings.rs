@@ -46,7 +46,7 @@ pub(super) fn addresses(session: &Session, state: &State) -> Option<Addresses> {
         debug!(pool = session.pool, "a session's pool is gone");
         return None;
     };
-    let assigned = session.authorisation.as_ref().map(|assigned| &assigned.dns);
+    let assigned = session.authorisation.as_ref().map(|assigned| &assigned.answer.dns);
     let assigned = assigned.filter(|dns| !dns.is_empty());
     Some(Addresses {
         local: pool.gateway,

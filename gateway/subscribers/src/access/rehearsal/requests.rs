@@ -120,8 +120,13 @@ pub(super) fn why_not_asked(kind: LoginKind) -> &'static str {
 
 /// Adds the first example of each attribute that Tandem would send in another form.
 pub(super) fn compare(old: &CapturedLogin, new: &LoginRequest, found: &mut Vec<RequestDifference>) {
-    let new =
-        crate::radius::identity(&new.names, new.attachment, new.service, &new.agent, String::new());
+    let new = crate::radius::identity(
+        &new.names.identity,
+        new.attachment,
+        new.service,
+        &new.agent,
+        String::new(),
+    );
     let username = String::from_utf8_lossy(&new.username);
     let mut pairs = vec![("NAS-Port-Id", &old.nas_port_id, &*new.port_id, "nas_port_id")];
     if old.kind == LoginKind::Dhcp {

@@ -8,7 +8,8 @@ use ::radius::server::Received;
 use ::radius::{Action, Attributes, Client, Code, Config, Event, Server, Token, Value, attr};
 use model::{
     Attachment, Authorisation, ClusterId, DownReason, Epoch, Group, GroupId, GroupService, MacAddr,
-    Node, NodeRole, Placement, Pool, PortId, Rate, Revision, Secret, SessionId, Usage, Vlans,
+    Node, NodeRole, Placement, Pool, PortId, RadiusIdentity, Rate, Revision, Secret, SessionId,
+    Usage, Vlans,
 };
 use raft_store::{
     AccountingUpdate, Bootstrap, Command, Entry, OpReply, PppUp, Reply, SessionBatch, SessionOp,
@@ -294,9 +295,12 @@ impl World {
         let n = u16::try_from(self.subscribers.len() + 1).unwrap();
         let [high, low] = n.to_be_bytes();
         let authorisation = Authorisation {
-            username: format!("u{n}@isp"),
-            nas_identifier: "bng".into(),
-            is_accounted: true,
+            identity: RadiusIdentity {
+                username: format!("u{n}@isp"),
+                nas_identifier: "bng".into(),
+                is_accounted: true,
+                ..Default::default()
+            },
             ..Authorisation::default()
         };
         let mac = MacAddr([2, 9, 0, 0, high, low]);

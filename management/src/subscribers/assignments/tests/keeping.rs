@@ -162,7 +162,8 @@ fn syslog_messages_are_lines_on_the_default_port_and_counted_on_others() {
 fn the_longest_prefix_names_the_holder() {
     let mut log = Log::new();
     let mut ann = Session::clone(&session(1, 1, "ann"));
-    ann.policy.routes = vec!["100.64.0.0/24".parse().unwrap()];
+    let routes = vec!["100.64.0.0/24".parse().unwrap()];
+    ann.effective = model::Derived::new(model::Effective { routes, ..Default::default() });
     log.write(10, [Change::SessionUp(Arc::new(ann))]);
     log.write(20, [Change::SessionUp(session(2, 7, "bob"))]);
     log.write(30, [down(session(2, 7, "bob"))]);

@@ -29,7 +29,7 @@ fn a_netmask_routes_only_a_network_outside_the_pools() {
         reply.push(attr::FRAMED_IP_ADDRESS, &Ipv4Addr::from(address));
         reply.push(attr::FRAMED_IP_NETMASK, &Ipv4Addr::from(mask));
         let want = Vec::from_iter(want.map(|network| network.parse::<model::Ipv4Net>().unwrap()));
-        assert_eq!(granted(&reply).authorisation.routes, want, "{address:?} {mask:?}");
+        assert_eq!(granted(&reply).authorisation.answer.routes, want, "{address:?} {mask:?}");
     }
 }
 
@@ -37,7 +37,7 @@ fn a_netmask_routes_only_a_network_outside_the_pools() {
 fn a_volume_that_is_not_applied_is_unusable() {
     let mut reply = Attributes::default();
     reply.push(attr::ERX_SERVICE_VOLUME, &1000_u32);
-    let unusable = granted(&reply).authorisation.terms.unusable;
+    let unusable = granted(&reply).authorisation.answer.terms.unusable;
     assert_matches!(&unusable[..], [one] if one.starts_with("ERX-Service-Volume"));
 }
 
@@ -46,7 +46,7 @@ fn a_juniper_service_limit_of_zero_is_no_limit() {
     for (seconds, unusable) in [(0, 0), (60, 1)] {
         let mut reply = Attributes::default();
         reply.push(attr::ERX_SERVICE_TIMEOUT, &u32::from_be_bytes([1, 0, 0, seconds]));
-        assert_eq!(granted(&reply).authorisation.terms.unusable.len(), unusable);
+        assert_eq!(granted(&reply).authorisation.answer.terms.unusable.len(), unusable);
     }
 }
 
@@ -58,7 +58,10 @@ fn a_coa_may_repeat_the_netmask_and_the_routes_but_not_change_them() {
     let network = "203.0.113.240/29".parse().unwrap();
     let grant = Grant {
         address: Some(Ipv4Addr::new(203, 0, 113, 241)),
-        authorisation: model::Authorisation { routes: vec![network], ..request.names.clone() },
+        authorisation: model::Authorisation {
+            identity: request.names.identity.clone(),
+            answer: model::RadiusAnswer { routes: vec![network], ..request.names.answer.clone() },
+        },
         ..Grant::default()
     };
     fixture.engine.on_login(

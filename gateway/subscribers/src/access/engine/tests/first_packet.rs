@@ -182,7 +182,10 @@ fn a_host_of_a_suspended_customer_logs_in_as_soon_as_that_is_enabled() {
         fixture.suspend("ann", is_suspended);
         fixture.arp_reply(HOST, ADDRESS);
         let (id, request) = fixture.take_login();
-        let authorisation = model::Authorisation { username: "ann".into(), ..request.names };
+        let authorisation = model::Authorisation {
+            identity: model::RadiusIdentity { username: "ann".into(), ..request.names.identity },
+            answer: request.names.answer,
+        };
         let grant = Grant { authorisation, is_named: true, ..Grant::default() };
         fixture.engine.on_login(
             id,

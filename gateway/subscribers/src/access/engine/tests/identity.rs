@@ -129,7 +129,7 @@ fn client_on_a_new_line_is_reauthorised() {
     let actions = moved.receive(&frames, fixture.now);
     moved.exchange_frames(&mut fixture, actions);
     let session = fixture.state.session_by_address(moved.client.address().unwrap()).unwrap();
-    assert_eq!(session.authorisation.as_ref().unwrap().username, "b");
+    assert_eq!(session.authorisation.as_ref().unwrap().identity.username, "b");
     assert!(fixture.state.session(first).is_none());
 }
 

@@ -231,7 +231,7 @@ fn a_session_says_whether_its_router_has_taken_the_ipv4_address() {
         client.connect(&mut fixture);
         fixture.deliver();
         let session = fixture.state.sessions().next().unwrap();
-        assert_eq!(session.policy.has_failed_ipcp, !takes_address);
+        assert_eq!(session.marks.has_failed_ipcp, !takes_address);
     }
 }
 

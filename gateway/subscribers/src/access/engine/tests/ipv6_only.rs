@@ -4,7 +4,7 @@ use super::ipv6::{DUID, Line, connect_subscriber, fixture, link_local, net};
 use super::*;
 use ::dhcp::nd::wire::{ALL_ROUTERS, Message, Packet};
 use ::dhcp::v6::client::{Action, Client, Config, Event};
-use model::{Authorisation, PoolIpv6, Session};
+use model::{Authorisation, PoolIpv6, RadiusAnswer, Session};
 use serde_json::json;
 
 const IPOE: Line = Line { sid: None };
@@ -209,7 +209,11 @@ fn radius_authorises_ipv6_only_hosts() {
         let (id, request) = fixture.take_login();
         let authorisation = request.names.clone();
         let outcome = if is_accepted {
-            let grant = Grant { authorisation, down_bps: Some(5_000_000), ..Grant::default() };
+            let grant = Grant {
+                authorisation,
+                own_rate: Some(model::Rate { down_bps: 5_000_000, up_bps: 0 }),
+                ..Grant::default()
+            };
             LoginOutcome::Accepted(Box::new(grant))
         } else {
             LoginOutcome::Rejected { message: String::new() }
@@ -221,7 +225,7 @@ fn radius_authorises_ipv6_only_hosts() {
         assert!(fixture.logins.is_empty());
         if let Some(session) = fixture.state.sessions().next() {
             assert_eq!(session.authorisation.as_deref(), Some(&request.names));
-            assert_eq!(session.rate.down_bps, 5_000_000);
+            assert_eq!(session.effective.rate.down_bps, 5_000_000);
         }
     }
 }
@@ -234,7 +238,10 @@ fn radius_can_override_dns_servers() {
     assert!(fixture.frame(&solicitation(MAC)).is_empty());
     let (id, request) = fixture.take_login();
     let servers: Vec<std::net::Ipv6Addr> = vec!["2001:db8::9".parse().unwrap()];
-    let authorisation = Authorisation { dns_v6: servers.clone(), ..request.names };
+    let authorisation = Authorisation {
+        identity: request.names.identity,
+        answer: RadiusAnswer { dns_v6: servers.clone(), ..request.names.answer },
+    };
     let grant = Box::new(Grant { authorisation, ..Grant::default() });
     fixture.engine.on_login(id, LoginOutcome::Accepted(grant), &fixture.state, fixture.now);
     fixture.settle();

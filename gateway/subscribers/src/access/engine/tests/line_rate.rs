@@ -49,9 +49,13 @@ fn the_lines_rate_only_lowers_the_plans_rate_and_burst_and_follows_a_resync() {
             dhcp_round_trip(&mut fixture, &mut client, &relayed(actions, b'a', kbps))
         });
         let session = fixture.state.session_by_address(client.address().unwrap()).unwrap();
-        assert_eq!(session.rate, Rate { down_bps: mbps * 1_000_000, up_bps: 0 }, "{kbps}");
         assert_eq!(
-            session.policy.burst.map(|burst| burst.down_bps / 1_000_000),
+            session.effective.rate,
+            Rate { down_bps: mbps * 1_000_000, up_bps: 0 },
+            "{kbps}"
+        );
+        assert_eq!(
+            session.effective.burst.map(|burst| burst.down_bps / 1_000_000),
             peak_mbps,
             "{kbps}"
         );

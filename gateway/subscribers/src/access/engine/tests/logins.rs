@@ -2,7 +2,7 @@
 
 use super::users::put;
 use super::*;
-use model::{Authorisation, Collection, Terms};
+use model::{Authorisation, Collection, RadiusAnswer, RadiusIdentity, Terms};
 use ppp::{AuthProtocol, Credentials};
 use serde_json::json;
 use std::assert_matches;
@@ -66,7 +66,7 @@ fn customer_is_suspended_under_the_name_that_the_server_returns() {
     let mut ppp_client = PppoeClient::new("any");
     ppp_client.connect(&mut fixture);
     let (id, mut request) = fixture.take_login();
-    request.names.username = "carl".to_owned();
+    request.names.identity.username = "carl".to_owned();
     ppp_client.answered(&mut fixture, id, accepted(&request));
     assert!(ppp_client.address.is_none() && ppp_client.down);
     assert_eq!(fixture.state.sessions().len(), 0);
@@ -80,17 +80,20 @@ fn subscriber_waits_for_radius_and_gets_its_attributes() {
     assert!(ppp_client.address.is_none() && !ppp_client.down, "pending");
     let (id, request) = fixture.take_login();
     assert_matches!(request.credentials, Credentials::Chap { .. }, "{request:?}");
-    let Authorisation { username, nas_identifier, is_accounted, .. } = &request.names;
+    let RadiusIdentity { username, nas_identifier, is_accounted, .. } = &request.names.identity;
     assert_eq!((username.as_str(), nas_identifier.as_str()), ("user", "bng"));
     assert!(is_accounted);
 
     let terms = Terms { session_timeout_s: Some(60), class: vec![vec![7]], ..Terms::default() };
     let dns = vec![Ipv4Addr::new(9, 9, 9, 9)];
-    let authorisation = Authorisation { terms, dns, ..request.names };
+    let authorisation = Authorisation {
+        identity: request.names.identity,
+        answer: RadiusAnswer { terms, dns, ..request.names.answer },
+    };
     let address = Some(Ipv4Addr::new(100, 64, 0, 9));
     let grant = Grant {
         authorisation: authorisation.clone(),
-        down_bps: Some(5_000_000),
+        own_rate: Some(model::Rate { down_bps: 5_000_000, up_bps: 0 }),
         address,
         mtu: Some(1400),
         ..Grant::default()
@@ -99,7 +102,11 @@ fn subscriber_waits_for_radius_and_gets_its_attributes() {
     assert_eq!(ppp_client.address, address);
     let session = fixture.state.session_by_pppoe(GROUP, ppp_client.sid).expect("committed");
     assert_eq!(session.authorisation.as_deref(), Some(&authorisation));
-    assert_eq!(session.rate, Rate { down_bps: 5_000_000, up_bps: 0 }, "the other is from the pool");
+    assert_eq!(
+        session.effective.rate,
+        Rate { down_bps: 5_000_000, up_bps: 0 },
+        "the other is from the pool"
+    );
     let SessionKind::Ppp(link) = &session.kind else { panic!("{session:?}") };
     assert_eq!(link.mtu, 1400);
     assert_eq!(fixture.state.accounting_len(), 1, "an accounting Start is queued");
@@ -323,9 +330,12 @@ fn dhcp_client_is_authorised_once_and_gets_the_radius_attributes() {
     let terms = Terms { session_timeout_s: Some(300), ..Terms::default() };
     let address = Ipv4Addr::new(100, 65, 0, 7);
     let grant = Grant {
-        authorisation: Authorisation { terms, ..request.names.clone() },
+        authorisation: Authorisation {
+            identity: request.names.identity.clone(),
+            answer: RadiusAnswer { terms, ..request.names.answer.clone() },
+        },
         address: Some(address),
-        down_bps: Some(5_000_000),
+        own_rate: Some(model::Rate { down_bps: 5_000_000, up_bps: 0 }),
         ..Grant::default()
     };
     let outcome = LoginOutcome::Accepted(Box::new(grant));
@@ -337,13 +347,16 @@ fn dhcp_client_is_authorised_once_and_gets_the_radius_attributes() {
         fixture.state.session_by_address(address).expect("the RADIUS-assigned address").clone();
     let SessionKind::Dhcp(lease) = &session.kind else { panic!("{session:?}") };
     assert_eq!(lease.expires_at, session.started_at.plus_secs(300));
-    assert_eq!(session.rate.down_bps, 5_000_000);
+    assert_eq!(session.effective.rate.down_bps, 5_000_000);
     assert!(fixture.logins.is_empty(), "one RADIUS request for DISCOVER and REQUEST");
 
     // With a Session-Timeout, each renewal is reauthorised.
     fixture.take_over();
     let terms = Terms { session_timeout_s: Some(120), ..Terms::default() };
-    let authorisation = Authorisation { terms, ..request.names };
+    let authorisation = Authorisation {
+        identity: request.names.identity,
+        answer: RadiusAnswer { terms, ..request.names.answer },
+    };
     let shorter = Grant { authorisation, address: Some(address), ..Grant::default() };
     // RADIUS outcome and resulting lease time. Without a response, the last lease time applies.
     let outcomes = [
@@ -415,12 +428,12 @@ fn on_unusable_decides_about_a_pool_of_another_service() {
         client.answered(&mut fixture, id, outcome);
         let session = fixture.state.sessions().next();
         assert_eq!(
-            (problems.len(), session.map(|s| s.policy.restriction)),
+            (problems.len(), session.map(|s| s.effective.restriction)),
             (1, want),
             "{setting:?}"
         );
         for given in session.iter().flat_map(|session| &session.authorisation) {
-            assert!(given.terms.unusable[0].starts_with("Framed-Pool \"dhcp\": no pool"));
+            assert!(given.answer.terms.unusable[0].starts_with("Framed-Pool \"dhcp\": no pool"));
         }
     }
 }
@@ -473,12 +486,17 @@ fn an_unusable_value_restricts_and_is_asked_about_again_unless_the_operator_has_
             config["radius"]["ignored"] = json!(ignored);
             let fixture = with_sessions(&config, vec![accept_of(&[(attribute, text)])]);
             let session = fixture.state.sessions().next().unwrap();
-            let named = Vec::from_iter(session.policy.unusable.iter().map(|one| one.value.clone()));
-            (session.policy.restriction, session.session_timeout_s(), named)
+            let named =
+                Vec::from_iter(session.effective.unusable.iter().map(|one| one.value.clone()));
+            (session.effective.restriction, session.timeout(), named)
         };
-        assert_eq!(outcome(&[], &[]), (Some(Unusable), Some(300), vec![name.to_owned()]), "{text}");
-        assert_eq!(outcome(&[name], &[]), (None, None, vec![]), "{text}");
-        assert_eq!(outcome(&[], &[name]), (Some(Filter), None, vec![]), "{text}");
+        assert_eq!(
+            outcome(&[], &[]),
+            (Some(Unusable), model::Timeout::SinceStart(300), vec![name.to_owned()]),
+            "{text}"
+        );
+        assert_eq!(outcome(&[name], &[]), (None, model::Timeout::None, vec![]), "{text}");
+        assert_eq!(outcome(&[], &[name]), (Some(Filter), model::Timeout::None, vec![]), "{text}");
     }
 }
 
@@ -489,8 +507,11 @@ fn an_unusable_rate_falls_back_on_finite_rates_without_ending_the_session() {
     let accept = accept_of(&[(MIKROTIK_GROUP, "gold"), (MIKROTIK_RATE_LIMIT, "512/768")]);
     let fixture = with_sessions(&json!({"radius": radius("radius"), "plans": plans}), vec![accept]);
     let session = fixture.state.sessions().next().unwrap();
-    assert_eq!((session.policy.restriction, session.session_timeout_s()), (None, None));
-    assert_eq!((session.rate.down_bps, session.policy.unusable.len()), (100_000_000, 1));
+    assert_eq!((session.effective.restriction, session.timeout()), (None, model::Timeout::None));
+    assert_eq!(
+        (session.effective.rate.down_bps, session.effective.unusable.len()),
+        (100_000_000, 1)
+    );
 }
 
 #[test]
@@ -503,8 +524,13 @@ fn a_service_without_a_parameter_needs_that_rate_from_its_plan() {
         let accept = accept_of(&[(::radius::attr::ERX_SERVICE_ACTIVATE, service)]);
         let fixture = with_sessions(&config, vec![accept]);
         let given = fixture.state.sessions().next().unwrap().authorisation.clone().unwrap();
-        assert_eq!(given.terms.unusable.len(), unusable, "{:?}", given.terms.unusable);
-        assert!(given.terms.unusable.iter().all(|text| text.contains("parameter")));
+        assert_eq!(
+            given.answer.terms.unusable.len(),
+            unusable,
+            "{:?}",
+            given.answer.terms.unusable
+        );
+        assert!(given.answer.terms.unusable.iter().all(|text| text.contains("parameter")));
     }
 }
 

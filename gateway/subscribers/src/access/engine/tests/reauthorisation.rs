@@ -98,7 +98,10 @@ fn a_pppoe_session_is_authenticated_at_each_timeout_also_by_the_next_node() {
         client.answered(&mut fixture, id, outcome);
         fixture.deliver();
         let session = fixture.only_session();
-        assert_eq!((session.id, session.rate.down_bps, client.down), (first.id, down_bps, false));
+        assert_eq!(
+            (session.id, session.effective.rate.down_bps, client.down),
+            (first.id, down_bps, false)
+        );
         if at_s == 121 {
             fixture.take_over();
         }
@@ -182,11 +185,17 @@ fn a_pppoe_session_outlasts_a_silent_server_and_asks_again() {
             client.answered(&mut fixture, id, LoginOutcome::Timeout);
             fixture.deliver();
             let session = fixture.only_session();
-            assert_eq!((session.id, session.rate, client.down), (first.id, first.rate, false));
+            assert_eq!(
+                (session.id, session.effective.rate, client.down),
+                (first.id, first.effective.rate, false)
+            );
         }
         client.until_login(&mut fixture);
         client.gets_accept(&mut fixture, 1_000_000);
-        assert_eq!((fixture.only_session().rate.down_bps, client.down), (1_000_000, false));
+        assert_eq!(
+            (fixture.only_session().effective.rate.down_bps, client.down),
+            (1_000_000, false)
+        );
         assert_eq!(fixture.counters.refused.list().len(), 0, "{login} {protocol:?}");
     }
 }
@@ -206,7 +215,7 @@ fn a_pppoe_session_does_not_expire_while_its_request_is_outstanding() {
         assert!(fixture.only_session().ends_at() > Some(fixture.state.time()));
     }
     client.gets_accept(&mut fixture, 1_000_000);
-    assert_eq!((fixture.only_session().rate.down_bps, client.down), (1_000_000, false));
+    assert_eq!((fixture.only_session().effective.rate.down_bps, client.down), (1_000_000, false));
 }
 
 #[test]
@@ -234,7 +243,7 @@ fn an_ipv6_only_host_is_extended_by_the_server_and_not_by_dhcpv6() {
         assert_eq!(session_id(&request), first.accounting_id());
         fixture.answer_host(id, outcome.unwrap_or(accepted));
         assert_eq!(
-            (fixture.expires_s(&first) > before_s, fixture.only_session().rate.down_bps),
+            (fixture.expires_s(&first) > before_s, fixture.only_session().effective.rate.down_bps),
             (is_extended, 1_000_000)
         );
     }
@@ -295,7 +304,11 @@ fn a_silent_server_restores_a_lease_until_its_renewal_but_not_after_a_reject_or_
             let (id, _) = fixture.take_login();
             fixture.answer_host(id, outcome);
         }
-        let restored = fixture.state.sessions().next().map(|session| session.has_timeout());
+        let restored = fixture
+            .state
+            .sessions()
+            .next()
+            .map(|session| session.timeout() != model::Timeout::None);
         assert_eq!(restored, (!was_rejected && reason == AdminReset).then_some(true));
     }
 }
@@ -313,7 +326,7 @@ fn an_accept_that_cannot_be_stored_is_asked_for_again() {
         client.answered(&mut fixture, id, outcome);
         fixture.quorum(true);
     }
-    assert_eq!((fixture.only_session().rate.down_bps, client.down), (2_000_000, false));
+    assert_eq!((fixture.only_session().effective.rate.down_bps, client.down), (2_000_000, false));
 }
 
 #[test]
@@ -402,10 +415,10 @@ fn a_coa_s_timeout_within_the_lease_holds_until_a_renewal() {
         let (command, _) = dynamic::command(&fixture.only_session(), limits, at, &fixture.state);
         fixture.run(command.unwrap());
         let want = is_within.then(|| fixture.state.time().plus_secs(left_s.into()));
-        assert_eq!(fixture.only_session().policy.times_out_at, want);
+        assert_eq!(fixture.only_session().overrides.times_out_at, want);
     }
     fixture.renew(&mut client, for_a_minute(0));
-    assert_eq!(fixture.only_session().policy.times_out_at, None);
+    assert_eq!(fixture.only_session().overrides.times_out_at, None);
 }
 
 #[test]
@@ -426,7 +439,7 @@ fn a_client_that_releases_its_lease_needs_a_new_accept() {
     fixture.lease(Accept::default());
     fixture.end(&fixture.only_session(), DownReason::UserRequest);
     fixture.lease(for_a_minute(1_000_000));
-    assert_eq!(fixture.only_session().rate.down_bps, 1_000_000);
+    assert_eq!(fixture.only_session().effective.rate.down_bps, 1_000_000);
 }
 
 #[test]
@@ -465,8 +478,8 @@ fn what_cannot_be_honoured_is_named_and_leaves_the_ipv4_pool_alone() {
         client.answered(&mut fixture, id, outcome);
         let session = fixture.only_session();
         let restricted = Some(model::Restriction::Unusable);
-        assert_eq!((session.policy.restriction, &*session.pool), (restricted, "pppoe"));
-        let terms = &session.authorisation.as_ref().unwrap().terms;
+        assert_eq!((session.effective.restriction, &*session.pool), (restricted, "pppoe"));
+        let terms = &session.authorisation.as_ref().unwrap().answer.terms;
         assert_eq!(terms.pool.as_deref(), Some("pppoe"));
         assert!(terms.unusable[0].starts_with(attribute), "{:?}", terms.unusable);
     }
@@ -528,7 +541,7 @@ fn the_timeout_plan_does_not_replace_a_customers_restricted_plan() {
             Subscriber { username: MAC.to_string(), plan: plan.into(), ..Subscriber::default() };
         fixture.run(Command::PutSubscriber(user));
         let grant = accept::timeout_grant(&login, &fixture.state).unwrap();
-        assert_eq!(grant.authorisation.terms.plan.as_deref(), want);
+        assert_eq!(grant.authorisation.answer.terms.plan.as_deref(), want);
     }
 }
 

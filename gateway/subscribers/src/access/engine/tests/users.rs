@@ -64,7 +64,7 @@ fn changed_rate_applies_to_running_and_new_sessions() {
     let mut other = PppoeClient::new("right");
     other.mac = MacAddr([2, 0, 0, 0, 0, 10]);
     other.connect(&mut fixture);
-    let rates: Vec<_> = fixture.state.sessions().map(|session| session.rate).collect();
+    let rates: Vec<_> = fixture.state.sessions().map(|session| session.effective.rate).collect();
     assert_eq!(rates, [rate, rate]);
 }
 
