@@ -110,12 +110,15 @@ impl State {
         let has_other_rate = old.and_then(|user| user.rate) != new.and_then(|user| user.rate);
         let was_restricted = old.is_some_and(|user| user.is_restricted);
         let is_restricted = new.is_some_and(|user| user.is_restricted);
+        let was_suspended = old.is_some_and(|user| user.is_suspended);
+        let is_suspended = new.is_some_and(|user| user.is_suspended);
         let old_routes = old.map(|user| user.routes.as_slice()).unwrap_or_default();
         let new_routes = new.map(|user| user.routes.as_slice()).unwrap_or_default();
 
         old_plan != new_plan
             || (follows_rate && has_other_rate)
             || was_restricted != is_restricted
+            || (self.plans.known.is_some() && was_suspended != is_suspended)
             || old_routes != new_routes
     }
 
@@ -186,8 +189,10 @@ impl State {
         let customer = self.customer_of(session);
         // The record of any of its names restricts a session, or a restriction would be lost when RADIUS returns
         // another name.
-        let is_restricted =
-            customer.into_iter().chain(self.customers_of(session)).any(|one| one.is_restricted);
+        let mut records = customer.into_iter().chain(self.customers_of(session));
+        // A suspension ends other sessions, but that of a static subscriber lasts until an operator removes it.
+        let outlasts_suspension = self.plans.known.is_some() && matches!(session.kind, model::SessionKind::Static(_));
+        let is_restricted = records.any(|one| one.is_restricted || (one.is_suspended && outlasts_suspension));
         Some(Sources { session, customer, is_restricted, pool, plans: &self.plans })
     }
 
