@@ -175,3 +175,20 @@ async fn usage_from_a_day_that_is_no_longer_kept_is_refused() {
     let first_day = advice.split(' ').next().unwrap();
     assert!(site.ok(&["subscriber", "usage", "--from", first_day]).contains("user0@dev"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_debtor_is_not_removed_while_something_else_admits_the_host() {
+    let site = Site::start().await;
+    let (host, mac) = ("10.64.9.4", "02:00:00:00:09:05");
+    site.ok(&["policy", "allow", host]);
+    let reservation = "pools.ipoe.reservations.\"10.64.9.5\".mac";
+    site.ok(&["config", "set", reservation, mac]);
+    site.ok(&["config", "commit"]);
+    for (name, advice) in [(host, "policy remove"), (mac, "reservation of 10.64.9.5")] {
+        site.ok(&["subscriber", "restrict", name]);
+        let (code, _, error) = site.run(&["subscriber", "remove", name]);
+        assert!(code != 0 && error.contains(advice), "{error}");
+    }
+    site.ok(&["policy", "remove", host]);
+    site.ok(&["subscriber", "remove", host]);
+}

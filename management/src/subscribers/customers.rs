@@ -5,6 +5,7 @@
 //! record without a password.
 
 mod change;
+mod removal;
 mod import;
 mod needle;
 

@@ -116,7 +116,7 @@ impl Change {
 /// Returns one write for many changes and removals.
 ///
 /// # Errors
-/// [`ApiError::Invalid`] for `field`, if they do not fit one Raft log entry.
+/// [`ApiError::Invalid`] for `field`, if they do not fit one Raft log entry. A conflict, if a removal would free a host.
 pub fn write_all<'a>(
     state: &State,
     changes: Vec<Change>,
@@ -133,6 +133,7 @@ pub fn write_all<'a>(
     }
 
     let removed = Vec::from_iter(removed.into_iter().cloned());
+    super::removal::check(state, &removed)?;
     let mut removals = Vec::from_iter(state.dismissal(removed.clone()));
     for name in &removed {
         // For an unknown name, the state machine refuses the command or repeats its earlier result.

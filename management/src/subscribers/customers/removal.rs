@@ -1,0 +1,56 @@
+//! Refuses the removal of a customer whose host would stay online, and get more without the record.
+
+use api::ApiError;
+use api::types::config::DhcpLogin;
+use context::settings::running;
+use model::{MacAddr, ReservationKey, Subscriber};
+use raft_store::State;
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+fn sets_a_limit(record: &Subscriber) -> bool {
+    record.is_suspended || record.is_restricted || record.rate.is_some() || !record.plan.is_empty()
+}
+
+/// Returns the addresses that are reserved for MAC addresses, unless RADIUS decides who gets a lease.
+fn admitting_reservations(state: &State) -> BTreeMap<MacAddr, Ipv4Addr> {
+    let mut all = BTreeMap::new();
+    if running(state).config.radius.dhcp != DhcpLogin::Open {
+        return all;
+    }
+    for (address, reservation) in state.pools().flat_map(|pool| &pool.reservations) {
+        if let ReservationKey::Mac(mac) = reservation.client {
+            all.insert(mac, *address);
+        }
+    }
+    all
+}
+
+/// Returns the address of a host's lease, if a reservation of any kind has given it.
+fn reserved_lease(state: &State, mac: MacAddr) -> Option<Ipv4Addr> {
+    let mut local = state.leases_of_mac(mac).filter(|lease| lease.authorisation.is_none());
+    let lease = local.find(|lease| state.pool(&lease.pool).is_some_and(|pool| pool.reservations.contains_key(&lease.address)))?;
+    Some(lease.address)
+}
+
+/// Refuses the removal if a static subscriber or a reservation admits the host of one of these customers.
+pub(super) fn check(state: &State, names: &[String]) -> Result<(), ApiError> {
+    let mut reservations = None;
+    for name in names.iter().filter(|name| state.subscriber(name).is_some_and(sets_a_limit)) {
+        if let Ok(address) = name.parse()
+            && state.static_by_address(address).is_some_and(|host| !host.is_first_packet_login())
+        {
+            return Err(ApiError::conflict(format!(
+                "{name} is a static subscriber, which would stay online without its customer's limits: first run `bngctl policy remove {name}`"
+            )));
+        }
+        let Ok(mac) = name.parse() else { continue };
+        let reservations = reservations.get_or_insert_with(|| admitting_reservations(state));
+        if let Some(address) = reservations.get(&mac).copied().or_else(|| reserved_lease(state, mac)) {
+            return Err(ApiError::conflict(format!(
+                "{name} has a reservation, which would admit it without its customer's limits: first delete the reservation of {address}"
+            )));
+        }
+    }
+    Ok(())
+}
