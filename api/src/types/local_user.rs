@@ -281,29 +281,21 @@ pub struct LocalUserRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = Password)]
     pub password: Option<Secret>,
-    /// Download rate in bits per second, or as text such as `100M`; 0 is unlimited. If both rates are absent, the pool
-    /// defaults apply.
-    #[serde(
-        default,
-        skip_serializing_if = "Option::is_none",
-        deserialize_with = "super::rate::maybe_bps"
-    )]
+    /// Download rate in bits per second, or as text such as `100M`; 0 is unlimited. If both rates are null, those of the plan
+    /// or pool apply.
+    #[serde(default, deserialize_with = "super::rate::maybe_bps")]
     #[schema(example = 100_000_000)]
     pub rate_down: Option<u64>,
     /// Upload rate, in the same format as `rate_down`.
-    #[serde(
-        default,
-        skip_serializing_if = "Option::is_none",
-        deserialize_with = "super::rate::maybe_bps"
-    )]
+    #[serde(default, deserialize_with = "super::rate::maybe_bps")]
     #[schema(example = 20_000_000)]
     pub rate_up: Option<u64>,
-    /// A fixed address, inside a pool.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// A fixed address, inside a pool; null removes it.
+    #[serde(default)]
     #[schema(value_type = Option<String>, format = Ipv4)]
     pub address: Option<String>,
-    /// A pool other than the group's first.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// A pool other than the group's first; null removes it.
+    #[serde(default)]
     pub pool: Option<String>,
     /// A fixed delegated IPv6 prefix, inside a pool or outside all; an empty text removes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]

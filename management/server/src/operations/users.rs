@@ -8,7 +8,7 @@ pub use bulk::change_users;
 pub use import::import_users;
 pub use usage::{refused_logins, subscriber_usage};
 
-use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read, check_limit};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read, check_limit, from_value};
 use crate::http::routes::{Routes, routes};
 use crate::operations::auth::roles::check_customer_change;
 use api::types::local_user::{
@@ -80,6 +80,20 @@ async fn disconnect_all(api: &Api, sessions: Vec<SessionId>) -> Result<(), ApiEr
         }
     };
     stream::iter(sessions).map(disconnect).buffer_unordered(DISCONNECTS_MAX).try_collect().await
+}
+
+/// Completes a request with the stored values of the omitted fields that null would clear.
+fn keep_omitted(body: &mut Value, existing: &Subscriber) {
+    let Some(fields) = body.as_object_mut() else { return };
+    let stored = [
+        ("rate_down", json!(existing.rate.map(|rate| rate.down_bps))),
+        ("rate_up", json!(existing.rate.map(|rate| rate.up_bps))),
+        ("address", json!(existing.address)),
+        ("pool", json!(existing.pool)),
+    ];
+    for (name, value) in stored {
+        fields.entry(name).or_insert(value);
+    }
 }
 
 /// Makes one attempt to disconnect the current sessions of these customers.
@@ -197,7 +211,7 @@ pub async fn show_local_user(
 
 /// Create or replace a local user
 ///
-/// Omitted rates, address and pool are cleared; other omitted fields are kept. A plan, rates, routes and the state apply
+/// Omitted fields are kept. Null clears the rates, the address or the pool. A plan, rates, routes and the state apply
 /// at once, the rest from the next login. For one session's rate, use `PUT /api/v1/subscribers/{id}/rate`.
 #[utoipa::path(
     put, path = "/api/v1/subscribers/users/{username}", tag = "subscribers",
@@ -214,12 +228,16 @@ pub async fn put_local_user(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(username): PathArg<String>,
-    Body(request): Body<LocalUserRequest>,
+    Body(mut body): Body<Value>,
 ) -> ApiResult<LocalUser> {
     // A lagging node would restore an old password.
     let state = api.read(ReadLevel::Linearizable).await?;
-    let username = customers::name_to_store(&state, &username, request.password.is_some());
+    let username = customers::name_to_store(&state, &username, !body["password"].is_null());
     let existing = customers::record(&state, &username);
+    if let Some(existing) = &existing {
+        keep_omitted(&mut body, existing);
+    }
+    let request: LocalUserRequest = from_value(body)?;
     let login = context::settings::running(&state).config.radius.login;
     let planned = request.plan(&username, existing.as_ref(), state.pools(), login);
     let user = planned.map_err(|errors| ApiError::Invalid { errors })?;

@@ -237,6 +237,10 @@ async fn support_disconnects_and_changes_rates_and_nothing_else() {
         (&changed["data"]["rate_up"], &changed["data"]["plan"]),
         (&json!(1_000_000), &json!("home"))
     );
+    let noted = node.call("PUT", ann, &billing, json!({ "phone": "555" })).await.is(200);
+    assert_eq!(noted["data"]["rate_up"], 1_000_000, "an omitted rate is kept");
+    let cleared = json!({ "rate_down": null, "rate_up": null });
+    assert!(node.call("PUT", ann, &billing, cleared).await.is(200)["data"]["rate_up"].is_null());
     assert_eq!(node.get("auth/me", &eve).await.is(200)["data"]["customers_locked"], true);
 
     let import = async |auth: &str| {
