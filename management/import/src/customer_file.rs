@@ -184,14 +184,22 @@ impl From<TableError> for ApiError {
 }
 
 /// Fills the fields that the file says nothing about from the existing customer. Rates are cleared only if both
-/// cells are empty.
+/// cells are empty, and a plan takes their place.
 pub fn fill_missing(
     request: &mut LocalUserRequest,
     present_columns: PresentColumns,
     existing: Option<&Subscriber>,
 ) {
     let Some(existing) = existing else { return };
-    let is_cleared = present_columns.rates && request.rate_down.or(request.rate_up).is_none();
+    let has_rate = request.rate_down.or(request.rate_up).is_some();
+    let mut has_plan = !request.plan.as_ref().unwrap_or(&existing.plan).is_empty();
+    let keeps_rate = !present_columns.rates && existing.rate.is_some();
+    // Empty cells must not take a customer's last limit away. For that, a cell says `unlimited`.
+    if !has_plan && !has_rate && !keeps_rate {
+        request.plan = None;
+        has_plan = !existing.plan.is_empty() && existing.rate.is_none();
+    }
+    let is_cleared = present_columns.rates && !has_rate && has_plan;
     if !is_cleared && let Some(rate) = existing.rate {
         request.rate_down.get_or_insert(rate.down_bps);
         request.rate_up.get_or_insert(rate.up_bps);

@@ -324,7 +324,9 @@ fn a_missing_rate_and_an_empty_state_keep_their_values() {
         ("username,rate_down\na,300M", Some((300_000_000, 20_000_000))),
         ("username,rate_down\na,", Some((100_000_000, 20_000_000))),
         ("username,rate_down,rate_up,state\na,,1M,", Some((100_000_000, 1_000_000))),
-        ("username,rate_down,rate_up\na,,", None),
+        ("username,rate_down,rate_up\na,,", Some((100_000_000, 20_000_000))),
+        ("username,rate_down,rate_up,plan\na,,,gold", None),
+        ("username,rate_down,rate_up\na,unlimited,unlimited", Some((0, 0))),
     ];
     for (text, want) in rows {
         let mut file = CustomerFile::read(text.as_bytes(), &ImportQuery::default(), NOW).unwrap();
