@@ -399,7 +399,7 @@ impl Site {
     /// further interface, has any: "pass everything from this customer" is written with the Internet in mind.
     fn opening(&self, firewall: &Firewall, rule: &FilterRule) -> Vec<String> {
         let names_destination = match &rule.traffic.destination.addresses {
-            Addresses::Network(_) => true,
+            Addresses::Network(network) => network.prefix_len() > 0,
             Addresses::Set(name) => Country::of_set(name).is_none(),
             Addresses::Any | Addresses::Node => false,
         };

@@ -5,7 +5,7 @@
 
 use super::stored::{self, CONFIRM, Confirm};
 use super::tree::Tree;
-use api::types::config::{host_bit_errors, path};
+use api::types::config::{WalledGardenConfig, host_bit_errors, path};
 use api::types::firewall::{FirewallConfig, NatRuleConfig, NatType};
 use api::types::{Configuration, FieldError};
 use context::settings;
@@ -18,6 +18,7 @@ use model::{Collection, Ipv4Range, NatPool, Pool};
 use raft_store::State;
 use serde_json::Value;
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 /// Returns the mistakes that a commit would introduce. `changed` has at least the changed parts of its tree, `config`
 /// is its configuration, and `after` the state with its pools.
@@ -49,7 +50,29 @@ fn mistakes(tree: &Value, firewall: &FirewallConfig, state: &State) -> Vec<Field
     let mut all = host_bit_errors(tree);
     all.extend(schedule_errors(firewall));
     all.extend(cgnat_errors(firewall, state));
+    // Syntax errors are reported elsewhere.
+    let garden = serde_json::from_value(tree["walled_garden"].clone()).unwrap_or_default();
+    all.extend(garden_errors(&garden));
     all
+}
+
+/// Names what lets restricted subscribers out, or keeps them from the payment page.
+fn garden_errors(garden: &WalledGardenConfig) -> Vec<FieldError> {
+    let mut errors = Vec::new();
+    let [allowed, _] = garden.networks();
+    if allowed.iter().any(|network| network.prefix_len() == 0) {
+        let why = "would give restricted subscribers the whole Internet, and everybody the inside networks";
+        errors.push(FieldError::new("walled_garden.allowed", why));
+    }
+    let url = reqwest::Url::parse(&garden.url).ok();
+    let server = url.and_then(|url| url.host_str()?.trim_matches(['[', ']']).parse::<IpAddr>().ok());
+    if let Some(server) = server
+        && !allowed.iter().any(|network| network.contains(&server))
+    {
+        let why = format!("must list {server}, the server of walled_garden.url, or the redirect would loop");
+        errors.push(FieldError::new("walled_garden.allowed", why));
+    }
+    errors
 }
 
 /// Names the rules whose schedule does not exist, because it is mistyped or was deleted.

@@ -1,6 +1,6 @@
 //! Tests of the settings that a commit refuses only if they are new.
 
-use super::{cluster, commit, dry_run, tree, write};
+use super::{cluster, commit, commit_whole, dry_run, radius_login, start_session, tree, write};
 use raft_store::State;
 use serde_json::{Value, json};
 
@@ -87,4 +87,29 @@ fn cgnat_cannot_grow_over_the_address_of_a_source_nat_rule() {
     settings["pools"] = tree()["pools"].take();
     settings["pools"]["home"]["nat"]["public"] = json!("203.0.113.0-203.0.113.15");
     assert_eq!(refused(&state, &settings), ["firewall.nat.x.redirect_addr"]);
+}
+
+#[test]
+fn the_walled_garden_has_its_payment_page_and_not_the_whole_internet() {
+    let state = stored(&json!({}));
+    for (allowed, errors) in [("192.0.2.80", 0), ("192.0.2.81", 1), ("0.0.0.0/0", 1)] {
+        let garden = json!({ "url": "http://192.0.2.80/pay", "allowed": [allowed] });
+        let paths = refused(&state, &json!({ "walled_garden": garden }));
+        assert_eq!(paths, vec!["walled_garden.allowed"; errors], "{allowed}");
+    }
+}
+
+#[test]
+fn an_alias_that_radius_has_given_to_a_session_cannot_be_disabled() {
+    let kids = |enabled| {
+        let alias = json!({ "alias_type": "host", "entries": [], "enabled": enabled });
+        json!({ "aliases": { "kids": alias } })
+    };
+    let mut state = cluster();
+    let mut tree = tree();
+    tree["firewall"] = kids(true);
+    commit_whole(&mut state, &tree.into());
+    let terms = model::Terms { filters: vec!["kids".into()], ..Default::default() };
+    start_session(&mut state, radius_login(1, terms));
+    assert_eq!(refused(&state, &json!({ "firewall": kids(false) })), ["firewall.aliases.kids"]);
 }
