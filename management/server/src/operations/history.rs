@@ -143,9 +143,14 @@ pub async fn import_config(
     State(api): State<Arc<Api>>,
     Body(tree): Body<Value>,
 ) -> Result<WithMessage<CommitResponse>, ApiError> {
-    let source = TreeSource::Tree(tree);
     let actor = Actor::from(&caller);
+    let (preview, _) = configuration(&api)?.preview(TreeSource::Tree(tree.clone())).await?;
+    // Only the last backups are kept, so those of refused imports would displace the ones that matter.
+    if !preview.errors.is_empty() {
+        return Err(ApiError::Invalid { errors: preview.errors });
+    }
     management::cluster::backup::local::before_import(&api.member()?.context).await?;
+    let source = TreeSource::Tree(tree);
     let (done, meta) = configuration(&api)?.apply(source, "imported", &actor).await?;
     let message = format!("Imported as version {}, {} values changed", done.version, done.count);
     Ok(WithMessage(message, done, meta))
