@@ -199,7 +199,7 @@ pub(crate) struct SetArgs {
     /// IPv4 networks to route to the customer; comma-separated.
     #[arg(long, value_name = "NETWORK", value_delimiter = ',')]
     routes: Option<Vec<String>>,
-    /// Service plan. A name that `plans` does not have is only a label.
+    /// Service plan, which must exist.
     #[arg(long, value_name = "WORDS")]
     plan: Option<String>,
     /// Operator's note.

@@ -22,7 +22,7 @@ pub fn advice(unusable: &UnusableValue) -> String {
         UnusableKind::Filter | UnusableKind::Other => String::new(),
         UnusableKind::Rate => {
             return format!(
-                "Correct the rate in billing, or define it in radius.attributes. To do without it, run `bngctl radius map {value} ignore`"
+                "Correct the rate in billing, or define it in radius.attributes. To give the rate of the plan or pool instead, even if that is unlimited, run `bngctl radius map {value} ignore`"
             );
         }
     };

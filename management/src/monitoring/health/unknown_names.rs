@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 /// Beyond this many values there is one problem for all, so that a flood of them raises one alert.
 const PROBLEMS_MAX: usize = 8;
 /// Number of values that such a problem names.
-const NAMED_MAX: usize = 3;
+const NAMED_MAX: usize = 50;
 
 pub(crate) fn problems(state: &State) -> Vec<Problem> {
     let mut all = unusable_values(state);
@@ -25,11 +25,19 @@ fn unusable_values(state: &State) -> Vec<Problem> {
         };
         return values.into_iter().map(problem).collect();
     }
-    values.select_nth_unstable_by_key(NAMED_MAX, |(_, sessions)| Reverse(*sessions));
-    let mut text = format!("There are {} different ones.", values.len());
-    for (value, sessions) in &values[..NAMED_MAX] {
-        text += &format!(" One is {value}. {}", next_step(value, *sessions));
+    let count = values.len();
+    if count > NAMED_MAX {
+        values.select_nth_unstable_by_key(NAMED_MAX, |(_, sessions)| Reverse(*sessions));
+        values.truncate(NAMED_MAX);
     }
+    values.sort_by_key(|(_, sessions)| Reverse(*sessions));
+    let named = Vec::from_iter(values.iter().map(|(value, sessions)| format!("{value} ({sessions})")));
+    let (first, sessions) = values[0];
+    let text = format!(
+        "There are {count} different ones. The most frequent, with their sessions: {}. For the first: {}",
+        named.join(", "),
+        next_step(first, sessions)
+    );
     vec![HealthCheck::Radius.warning("RADIUS sends many values that cannot be honoured", text)]
 }
 
