@@ -65,11 +65,14 @@ fn garden_errors(garden: &WalledGardenConfig) -> Vec<FieldError> {
         errors.push(FieldError::new("walled_garden.allowed", why));
     }
     let url = reqwest::Url::parse(&garden.url).ok();
-    let server = url.and_then(|url| url.host_str()?.trim_matches(['[', ']']).parse::<IpAddr>().ok());
+    let server =
+        url.and_then(|url| url.host_str()?.trim_matches(['[', ']']).parse::<IpAddr>().ok());
     if let Some(server) = server
         && !allowed.iter().any(|network| network.contains(&server))
     {
-        let why = format!("must list {server}, the server of walled_garden.url, or the redirect would loop");
+        let why = format!(
+            "must list {server}, the server of walled_garden.url, or the redirect would loop"
+        );
         errors.push(FieldError::new("walled_garden.allowed", why));
     }
     errors

@@ -5,9 +5,9 @@
 //! record without a password.
 
 mod change;
-mod removal;
 mod import;
 mod needle;
+mod removal;
 
 pub use change::{Change, write_all};
 pub use import::ImportPlan;

@@ -420,7 +420,9 @@ impl Configuration {
         let local_time = zone::local(&self.system.timezone, now);
         let plans = self.plans.iter().map(|(name, plan)| plan.at(name, local_time)).collect();
         // A disabled alias, or one of ports, has no members. It would no longer block those whom RADIUS puts in it.
-        let aliases = self.firewall.aliases.iter().filter(|(_, alias)| alias.enabled && alias.alias_type != crate::firewall::AliasType::Port);
+        let aliases = self.firewall.aliases.iter().filter(|(_, alias)| {
+            alias.enabled && alias.alias_type != crate::firewall::AliasType::Port
+        });
         let mut known = KnownNames {
             aliases: aliases.map(|(name, _)| name.clone()).collect(),
             ignored: self.radius.ignored.clone(),

@@ -191,8 +191,10 @@ impl State {
         // another name.
         let mut records = customer.into_iter().chain(self.customers_of(session));
         // A suspension ends other sessions, but that of a static subscriber lasts until an operator removes it.
-        let outlasts_suspension = self.plans.known.is_some() && matches!(session.kind, model::SessionKind::Static(_));
-        let is_restricted = records.any(|one| one.is_restricted || (one.is_suspended && outlasts_suspension));
+        let outlasts_suspension =
+            self.plans.known.is_some() && matches!(session.kind, model::SessionKind::Static(_));
+        let is_restricted =
+            records.any(|one| one.is_restricted || (one.is_suspended && outlasts_suspension));
         Some(Sources { session, customer, is_restricted, pool, plans: &self.plans })
     }
 

@@ -8,7 +8,9 @@ pub use bulk::change_users;
 pub use import::import_users;
 pub use usage::{refused_logins, subscriber_usage};
 
-use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read, check_limit, from_value};
+use crate::http::extract::{
+    ApiResult, Body, Enveloped, NoQuery, PathArg, Read, check_limit, from_value,
+};
 use crate::http::routes::{Routes, routes};
 use crate::operations::auth::roles::check_customer_change;
 use api::types::local_user::{

@@ -31,7 +31,8 @@ fn unusable_values(state: &State) -> Vec<Problem> {
         values.truncate(NAMED_MAX);
     }
     values.sort_by_key(|(_, sessions)| Reverse(*sessions));
-    let named = Vec::from_iter(values.iter().map(|(value, sessions)| format!("{value} ({sessions})")));
+    let named =
+        Vec::from_iter(values.iter().map(|(value, sessions)| format!("{value} ({sessions})")));
     let (first, sessions) = values[0];
     let text = format!(
         "There are {count} different ones. The most frequent, with their sessions: {}. For the first: {}",

@@ -29,7 +29,9 @@ fn admitting_reservations(state: &State) -> BTreeMap<MacAddr, Ipv4Addr> {
 /// Returns the address of a host's lease, if a reservation of any kind has given it.
 fn reserved_lease(state: &State, mac: MacAddr) -> Option<Ipv4Addr> {
     let mut local = state.leases_of_mac(mac).filter(|lease| lease.authorisation.is_none());
-    let lease = local.find(|lease| state.pool(&lease.pool).is_some_and(|pool| pool.reservations.contains_key(&lease.address)))?;
+    let lease = local.find(|lease| {
+        state.pool(&lease.pool).is_some_and(|pool| pool.reservations.contains_key(&lease.address))
+    })?;
     Some(lease.address)
 }
 
@@ -46,7 +48,9 @@ pub(super) fn check(state: &State, names: &[String]) -> Result<(), ApiError> {
         }
         let Ok(mac) = name.parse() else { continue };
         let reservations = reservations.get_or_insert_with(|| admitting_reservations(state));
-        if let Some(address) = reservations.get(&mac).copied().or_else(|| reserved_lease(state, mac)) {
+        if let Some(address) =
+            reservations.get(&mac).copied().or_else(|| reserved_lease(state, mac))
+        {
             return Err(ApiError::conflict(format!(
                 "{name} has a reservation, which would admit it without its customer's limits: first delete the reservation of {address}"
             )));

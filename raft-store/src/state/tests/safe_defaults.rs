@@ -152,12 +152,25 @@ fn only_a_deactivation_after_the_migration_restricts_a_session() {
 fn a_suspended_static_subscriber_is_restricted_until_it_is_enabled() {
     let mut c = cluster_with_gold();
     let address = c.up(lease(1, b"", None)).address;
-    c.done(Command::Disconnect { session: c.state.session_by_address(address).unwrap().id, reason: model::DownReason::Expired });
+    c.done(Command::Disconnect {
+        session: c.state.session_by_address(address).unwrap().id,
+        reason: model::DownReason::Expired,
+    });
     let fixed = model::StaticSession { mac: None, line: None, allowed: true };
-    c.run(Command::PutStatic(crate::PutStatic { group: EAST, address, fixed, rate: None, seen: None }));
+    c.run(Command::PutStatic(crate::PutStatic {
+        group: EAST,
+        address,
+        fixed,
+        rate: None,
+        seen: None,
+    }));
     let id = c.state.static_by_address(address).unwrap().id;
-    for (is_suspended, want) in [(false, None), (true, Some(Restriction::Customer)), (false, None)] {
-        c.done(Command::PutSubscriber(Subscriber { is_suspended, ..customer(&address.to_string(), "gold") }));
+    for (is_suspended, want) in [(false, None), (true, Some(Restriction::Customer)), (false, None)]
+    {
+        c.done(Command::PutSubscriber(Subscriber {
+            is_suspended,
+            ..customer(&address.to_string(), "gold")
+        }));
         assert_eq!(restriction(&c, id), want);
     }
 }
