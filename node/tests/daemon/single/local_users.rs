@@ -41,12 +41,14 @@ async fn a_user_is_added_changed_and_removed_and_its_password_never_shown() {
     let rates = (&trail["before"]["rate_down"], &trail["after"]["rate_down"]);
     assert_eq!(rates, (&json!(100_000_000), &json!(0)), "{trail}");
 
-    // Omitted fields are cleared, except for the password.
+    // Omitted fields are kept, and null clears them.
+    assert_eq!(call("PUT", ALICE, &json!({})).await.1["address"], "100.64.200.1");
+    let cleared = json!({ "rate_down": null, "rate_up": null, "address": null, "pool": null });
     let plain = json!({
         "username": "alice@example.net", "rate_down": null, "rate_up": null, "address": null,
         "pool": null, "state": "active", "plan": "", "note": ""
     });
-    assert_eq!(call("PUT", ALICE, &json!({})).await, (200, plain));
+    assert_eq!(call("PUT", ALICE, &cleared).await, (200, plain));
     assert_eq!(password().as_deref(), Some("a tale of two"));
     assert_eq!(call("DELETE", ALICE, &Value::Null).await.0, 200);
     assert_eq!(call("DELETE", ALICE, &Value::Null).await.0, 404);

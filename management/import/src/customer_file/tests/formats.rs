@@ -294,6 +294,8 @@ fn a_rate_or_address_ends_when_a_gateway_no_longer_has_it() {
         let query = options(json!({ "columns": columns }));
         let mut file = CustomerFile::read(text.as_bytes(), &query, NOW).unwrap();
         let request = &mut file.rows[0].request;
+        // Without a plan, the rate would be the customer's last limit, which stays.
+        request.plan = Some("gold".to_owned());
         fill_missing(request, file.present_columns, Some(&existing));
         assert_eq!([request.rate_down.is_some(), request.address.is_some()], kept, "{text}");
     }
