@@ -20,6 +20,7 @@ mod interfaces;
 mod l2tp;
 mod levels;
 pub(crate) mod limits;
+mod missing_rates;
 pub(crate) mod mistakes;
 mod pending;
 mod permissions;
@@ -41,6 +42,7 @@ mod uplinks;
 mod urls;
 mod vpn;
 
+pub use compile::groups_and_pools;
 pub use amend::{Amendment, Planner};
 pub use api::url_mask::MASK;
 pub use commit::{dry_run_changes, dry_run_here, first};

@@ -162,6 +162,9 @@ pub struct PoolOptions {
     pub has_pppoe: bool,
     /// Whether the operator has declared that no other gateway uses its network.
     pub is_beside: bool,
+    /// The directions in which the operator has written `unlimited`. In any other, a rate of 0 means that nobody has
+    /// said anything.
+    pub is_unlimited: crate::DownAndUp<bool>,
 }
 
 impl PoolOptions {

@@ -350,6 +350,12 @@ impl Command {
         if let Self::ChangeTerms(change) = self {
             return !change.patch.filter_groups.is_empty();
         }
+        if let Self::PutPool(pool) = self {
+            return has_newest_options(pool);
+        }
+        if let Self::EditPool { pool, .. } = self {
+            return has_newest_options(pool);
+        }
         if let Self::PutSubscriber(customer) = self {
             return customer.max_sessions.is_some();
         }
@@ -381,6 +387,10 @@ impl Command {
     pub fn decode(bytes: &[u8]) -> Result<Self, CommandError> {
         proto::Command::decode(bytes)?.try_into()
     }
+}
+
+fn has_newest_options(pool: &Pool) -> bool {
+    pool.options.is_unlimited != model::DownAndUp::both(false)
 }
 
 /// A Raft log entry: a command and its metadata.

@@ -2,7 +2,7 @@
 
 use api::types::config::{BitRate, FirstPacket, GroupConfig, NatConfig, PoolConfig, ServiceName};
 use api::types::{Configuration, FieldError};
-use model::{FirstPacketLogin, Group, GroupId, GroupService, NatPool, Pool};
+use model::{Direction, FirstPacketLogin, Group, GroupId, GroupService, NatPool, Pool};
 use raft_store::{Command, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -32,9 +32,10 @@ fn group_config(state: &State, group: &Group) -> GroupConfig {
     }
 }
 
-/// Returns a pool's rate in configuration form, which omits a rate of 0.
-pub(super) fn rate_config(bps: u64) -> Option<BitRate> {
-    if bps == 0 { None } else { Some(bps.into()) }
+/// Returns a pool's rate in configuration form, which omits one that nobody has set.
+fn rate_config(pool: &Pool, direction: Direction) -> Option<BitRate> {
+    let bps = pool.rate.bps(direction);
+    if bps > 0 || pool.options.is_unlimited[direction] { Some(bps.into()) } else { None }
 }
 
 /// Returns a pool in configuration form, without its reservations.
@@ -56,8 +57,8 @@ pub(super) fn pool_config(state: &State, pool: &Pool) -> PoolConfig {
             extra_blocks: nat.extra_blocks,
             last_port: nat.last_port,
         }),
-        rate_down: rate_config(pool.rate.down_bps),
-        rate_up: rate_config(pool.rate.up_bps),
+        rate_down: rate_config(pool, Direction::Down),
+        rate_up: rate_config(pool, Direction::Up),
         reservations: BTreeMap::new(),
         ipv6: pool.ipv6.as_deref().map(Into::into),
         relays: pool.relays.iter().map(|(a, r)| (a.to_string(), r.into())).collect(),
@@ -83,6 +84,13 @@ pub(super) fn pool_config(state: &State, pool: &Pool) -> PoolConfig {
     }
 }
 
+/// Returns a configuration that has only the groups, and the pools without their reservations.
+#[must_use]
+pub fn groups_and_pools(state: &State) -> Configuration {
+    let pools = state.pools().map(|pool| (pool.name.clone(), pool_config(state, pool))).collect();
+    Configuration { groups: group_configs(state), pools, ..Configuration::default() }
+}
+
 /// Returns the commands that bring the replicated groups and pools in line with `config`, in dependency order. For a
 /// pool listed in `removed`, `config` has only the added and changed reservations, and `removed` the deleted ones.
 ///
@@ -93,7 +101,13 @@ pub(super) fn commands(
     removed: &RemovedReservations,
     state: &State,
 ) -> Result<Vec<Command>, Vec<FieldError>> {
-    let (plans, pools) = config.plan()?;
+    let (plans, mut pools) = config.plan()?;
+    // Release 0.5.0 cannot store that `unlimited` was written.
+    if state.level() < raft_store::LEVEL_SAFE_DEFAULTS {
+        for pool in &mut pools {
+            pool.options.is_unlimited = model::DownAndUp::both(false);
+        }
+    }
     let mut errors = Vec::new();
     let existing: BTreeMap<&str, &Group> = state.groups().map(|g| (g.name.as_str(), g)).collect();
     let mut free = (1..=u32::MAX).map(GroupId).filter(|id| state.group(*id).is_none());

@@ -23,6 +23,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tracing::{error, warn};
 
+const CLOCK_TOLERANCE_S: u64 = 2;
 /// Interval at which the leader checks the deadline.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A rollback that has not happened this long after its deadline is reported.
@@ -199,6 +200,14 @@ pub(crate) fn problem(state: &State, now: UnixMs) -> Option<Problem> {
     let problem = HealthCheck::Services.warning(cause, next_step).critical_if(true);
     // If the commit has cut subscribers off, another check reports whom.
     Some(problem.affecting(Affected::Nobody))
+}
+
+/// Returns whether the time to confirm a commit is over, so that the next commit is its rollback.
+pub(super) fn is_rolling_back(state: &State) -> bool {
+    let pending = stored::load::<Confirm>(state, Collection::Config, CONFIRM).ok().flatten();
+    // The nodes' clocks may differ a little, and each node checks the commit.
+    let now = state.time().max(clock::wall()).plus_secs(CLOCK_TOLERANCE_S);
+    pending.is_some_and(|(pending, _)| pending.deadline_ms <= now.0)
 }
 
 impl ConfigStore {

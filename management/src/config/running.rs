@@ -3,7 +3,7 @@
 //! The tree is built incrementally from the previous one. Unchanged subtrees are shared instead of serialized or
 //! copied, so the cost of a diff or an edit depends only on the size of the change.
 
-use super::compile::{group_configs, pool_config, rate_config};
+use super::compile::{group_configs, pool_config};
 use super::tree::{Members, Tree, delete, set};
 use api::types::Configuration;
 use api::types::config::{BitRate, GroupConfig, ReservationConfig};
@@ -51,7 +51,7 @@ pub(super) fn normalised(tree: Tree) -> Tree {
     let pools = config.pools.values_mut();
     for rate in pools.flat_map(|pool| [&mut pool.rate_down, &mut pool.rate_up]) {
         if let Some(bps) = rate.as_ref().and_then(BitRate::get) {
-            *rate = rate_config(bps);
+            *rate = Some(bps.into());
         }
     }
     Tree::of(&config).unwrap_or(tree)

@@ -20,6 +20,7 @@ mod archive;
 mod delta;
 mod levels;
 mod limits;
+mod missing_rates;
 mod mistakes;
 mod references;
 mod rehearsal;

@@ -207,7 +207,7 @@ impl Validator {
             None => None,
             Some(nat) => Some(self.nat(&at("nat"), nat, group.map(|g| groups[g].1))?),
         };
-        // A rate of 0 is unlimited, which is also the meaning of an absent rate. An invalid rate is reported
+        // The pool's options record whether a rate of 0 was written. An invalid rate is reported
         // separately, by `rate_errors` in `pool.rs`.
         let down_bps = p.rate_down.as_ref().and_then(BitRate::get).unwrap_or(0);
         let up_bps = p.rate_up.as_ref().and_then(BitRate::get).unwrap_or(0);

@@ -152,13 +152,16 @@ impl NewPool {
         let mut questions = Vec::new();
         let nat = self.nat(&continued, config);
         pool.nat = settled(nat, PoolSetting::Nat, &mut questions);
-        let plan = choose(&self.plan, &continued, "plans", |pool| &pool.plan);
+        // A pool that must be named serves the same customers, so it must not be a way around their limits.
+        let continued = if self.restricted { Vec::new() } else { self.default_pools(config) };
+        let plan = if self.has_typed_rates() && self.plan == Typed::Nothing { &Typed::Without } else { &self.plan };
+        let plan = choose(plan, &continued, "plans", |pool| &pool.plan);
         pool.plan = settled(plan, PoolSetting::Plan, &mut questions);
         let down = choose(&self.rate_down, &continued, "download rates", |pool| &pool.rate_down);
         pool.rate_down = settled(down, PoolSetting::RateDown, &mut questions);
         let up = choose(&self.rate_up, &continued, "upload rates", |pool| &pool.rate_up);
         pool.rate_up = settled(up, PoolSetting::RateUp, &mut questions);
-        pool.ipv6 = settled(self.ipv6(&continued), PoolSetting::Ipv6, &mut questions);
+        pool.ipv6 = settled(self.ipv6(&self.continued(config)), PoolSetting::Ipv6, &mut questions);
         if questions.is_empty() { Ok(pool) } else { Err(questions) }
     }
 
@@ -174,9 +177,16 @@ impl NewPool {
 
     /// Returns the default pools whose subscribers the new pool will take.
     fn continued<'a>(&self, config: &'a Configuration) -> Vec<Named<'a>> {
-        if !self.takes_anybody() {
-            return Vec::new();
-        }
+        if self.takes_anybody() { self.default_pools(config) } else { Vec::new() }
+    }
+
+    /// Returns whether a rate is typed, which an inherited plan would hide.
+    fn has_typed_rates(&self) -> bool {
+        self.rate_down != Typed::Nothing || self.rate_up != Typed::Nothing
+    }
+
+    /// Returns the default pools that are most like the new one.
+    fn default_pools<'a>(&self, config: &'a Configuration) -> Vec<Named<'a>> {
         let siblings = self.siblings(config);
         let mut pools = siblings.clone();
         pools.retain(|(name, pool)| {

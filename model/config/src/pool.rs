@@ -130,11 +130,12 @@ pub struct PoolConfig {
     /// CGNAT, for a pool of private addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nat: Option<NatConfig>,
-    /// Default download rate for subscribers without their own, such as `100mbit`; unlimited if 0 or absent.
+    /// Default download rate for subscribers without their own, such as `100mbit` or `unlimited`. Without one there is no
+    /// limit, but a pool cannot lose its rate or be added beside pools with rates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, example = "100mbit")]
     pub rate_down: Option<BitRate>,
-    /// Default upload rate, such as `20mbit`; unlimited if 0 or absent.
+    /// Default upload rate, such as `20mbit`; otherwise as `rate_down`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, example = "20mbit")]
     pub rate_up: Option<BitRate>,
@@ -222,6 +223,15 @@ impl PoolConfig {
             line_rate: None,
             pppoe: false,
             beside: false,
+        }
+    }
+
+    /// Returns its rate in one direction, if the operator has written one.
+    #[must_use]
+    pub fn rate(&self, direction: model::Direction) -> Option<&BitRate> {
+        match direction {
+            model::Direction::Down => self.rate_down.as_ref(),
+            model::Direction::Up => self.rate_up.as_ref(),
         }
     }
 

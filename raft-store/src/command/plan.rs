@@ -42,6 +42,8 @@ impl Field<Option<proto::PoolOptions>> for PoolOptions {
             order: self.order.to_wire(),
             pppoe: self.has_pppoe.to_wire(),
             beside: self.is_beside,
+            unlimited_down: self.is_unlimited.down,
+            unlimited_up: self.is_unlimited.up,
         })
     }
 
@@ -68,6 +70,7 @@ impl Field<Option<proto::PoolOptions>> for PoolOptions {
             extra_ranges: Field::read(message.extra_ranges, "pool_options.extra_ranges")?,
             first_packet,
             is_beside: message.beside,
+            is_unlimited: model::DownAndUp { down: message.unlimited_down, up: message.unlimited_up },
             line_share: Field::read(message.line_share, "pool_options.line_share")?,
             order: Field::read(message.order, "pool_options.order")?,
             has_pppoe: Field::read(message.pppoe, "pool_options.pppoe")?,

@@ -5,7 +5,7 @@ use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
 use crate::operations::config::amend;
 use api::ApiError;
-use api::types::config::{DhcpConfig, PoolConfig, ServiceName};
+use api::types::config::{DhcpConfig, NewPool, PoolConfig, PoolLayout, PoolServices, Typed};
 use api::types::dhcp::{DhcpSubnet, DhcpSubnetList, DhcpSubnetRequest};
 use api::types::{Deleted, Envelope};
 use axum::extract::State;
@@ -123,13 +123,7 @@ fn subnet_change(
         more.push(amendment);
     }
     let Some(old) = old else {
-        let prefix_len = subnet_net.prefix_len();
-        let gateway = request.gateway.into();
-        let config = PoolConfig {
-            dns: request.dns_servers.iter().flatten().copied().map(Into::into).collect(),
-            lease_s,
-            ..PoolConfig::new(group, ServiceName::Dhcp, range.into(), prefix_len, gateway)
-        };
+        let config = PoolConfig { lease_s, ..new_pool(state, group, subnet_net, request)? };
         more.push(Amendment::put(&["pools", name], &config)?);
         return Ok(more);
     };
@@ -144,6 +138,27 @@ fn subnet_change(
     ];
     all.append(&mut more);
     Ok(all)
+}
+
+/// Returns a new pool, which inherits from the group's default pools as with `bngctl pool add`.
+fn new_pool(state: &raft_store::State, group: String, network: Ipv4Net, request: &DhcpSubnetRequest) -> Result<PoolConfig, ApiError> {
+    let range = model::Ipv4Range { first: request.pool_start, last: request.pool_end };
+    let layout = PoolLayout { range, prefix_len: network.prefix_len(), gateway: request.gateway };
+    let mut new = NewPool::new(group, PoolServices::Dhcp, layout);
+    // This API has no fields for IPv6 and CGNAT.
+    new.ipv6 = Typed::Without;
+    let existing = management::config::groups_and_pools(state);
+    if existing.pools.values().all(|pool| pool.group != new.group || pool.nat.is_none()) {
+        new.nat = Typed::Without;
+    }
+    let mut pool = new.build(&existing).map_err(|questions| {
+        let reasons = Vec::from_iter(questions.into_iter().map(|question| question.why));
+        ApiError::conflict(format!("{}: add the pool with `bngctl pool add`", reasons.join("; ")))
+    })?;
+    if let Some(servers) = &request.dns_servers {
+        pool.dns = servers.iter().copied().map(Into::into).collect();
+    }
+    Ok(pool)
 }
 
 /// Creates a pool, or updates the pool `id`.
