@@ -169,6 +169,8 @@ impl Authorisation {
 pub struct Terms {
     /// Session-Timeout in seconds. [`Session::timeout`] says what it means for a session.
     pub session_timeout_s: Option<u32>,
+    /// Seconds from the session's start after which it logs in again, if an unusable value still restricts it.
+    pub retry_s: Option<u32>,
     /// Idle-Timeout: seconds without upstream traffic before the session ends.
     pub idle_timeout_s: Option<u32>,
     /// Seconds between interim updates.
@@ -352,7 +354,10 @@ impl Session {
         if let Some(due) = self.rechallenge_at() {
             return Some(due.plus_secs(Rechallenge::GRACE_S));
         }
-        let Timeout::SinceStart(seconds) = self.timeout() else { return None };
+        let terms = self.accepted()?;
+        let is_unusable = self.effective.restriction == Some(crate::Restriction::Unusable);
+        let retry_s = if is_unusable { terms.retry_s } else { None };
+        let seconds = terms.session_timeout_s.into_iter().chain(retry_s).min()?;
         Some(self.started_at.plus_secs(seconds.into()))
     }
 

@@ -46,6 +46,7 @@ impl From<&Terms> for proto::Terms {
     fn from(terms: &Terms) -> Self {
         Self {
             session_timeout_s: terms.session_timeout_s,
+            retry_s: terms.retry_s,
             idle_timeout_s: terms.idle_timeout_s,
             interim_s: terms.interim_s,
             filters: terms.filters.clone(),
@@ -82,6 +83,7 @@ impl TryFrom<proto::Terms> for Terms {
     fn try_from(message: proto::Terms) -> Result<Self, CommandError> {
         Ok(Self {
             session_timeout_s: message.session_timeout_s,
+            retry_s: message.retry_s,
             idle_timeout_s: message.idle_timeout_s,
             interim_s: message.interim_s,
             filters: message.filters,

@@ -8,7 +8,7 @@ use ::radius::{AttributeId, BadValue, Problem, attr};
 use config::OnUnusable;
 use context::settings::running;
 use model::{
-    Direction, LoginResult, PoolSelection, Service, Terms, UnusableKind, UnusableValue, unquoted,
+    Direction, GroupService, LoginResult, PoolSelection, Service, Terms, UnusableKind, UnusableValue, unquoted,
 };
 use raft_store::State;
 
@@ -174,14 +174,22 @@ pub(super) fn handle(
     if is_checked && has_only_rates && !may_lack_rate(grant, login, state) {
         return Ok(());
     }
-    let terms = &mut grant.authorisation.answer.terms;
+    // The session is in the walled garden. The server is asked again after `retry_s` at the latest, so that a corrected
+    // reply takes effect.
+    let answer = &mut grant.authorisation.answer;
+    let is_lease = login.service == GroupService::Dhcp && login.address.is_none();
+    let must_end_to_ask = !is_lease && answer.rechallenge.is_none();
+    let terms = &mut answer.terms;
     if !is_checked {
         terms.result = LoginResult::Unusable;
     }
-    // The session is in the walled garden. The server is asked again after `retry_s` at the latest, so that a corrected
-    // reply takes effect.
-    let timeout_s = terms.session_timeout_s.unwrap_or(u32::MAX);
-    terms.session_timeout_s = Some(timeout_s.min(config.retry_s()));
+    if is_checked && must_end_to_ask {
+        // The operator may explain the value meanwhile, and the session then stays.
+        terms.retry_s = Some(config.retry_s());
+    } else {
+        let timeout_s = terms.session_timeout_s.unwrap_or(u32::MAX);
+        terms.session_timeout_s = Some(timeout_s.min(config.retry_s()));
+    }
     Ok(())
 }
 

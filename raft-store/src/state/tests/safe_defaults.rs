@@ -174,3 +174,12 @@ fn a_suspended_static_subscriber_is_restricted_until_it_is_enabled() {
         assert_eq!(restriction(&c, id), want);
     }
 }
+
+#[test]
+fn a_session_logs_in_again_only_while_its_value_is_unusable() {
+    let mut c = cluster_with_gold();
+    let session = c.up(login(1, "ann", Terms { retry_s: Some(300), ..naming("new") }));
+    assert_eq!(c.state.next_expiry(), Some(session.started_at.plus_secs(300)));
+    c.done(put([plan("gold", 100), plan("new", 50)], KnownNames::default()));
+    assert_eq!(c.state.next_expiry(), None);
+}
