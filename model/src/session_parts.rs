@@ -61,6 +61,8 @@ pub struct Marks {
     pub is_rejected: bool,
     /// Its fixed delegated prefix, if that was not available at its start.
     pub missing_prefix: Option<Ipv6Net>,
+    /// The DNS servers that its pool has lost since its start. Its router may still use them.
+    pub former_dns: Vec<std::net::Ipv4Addr>,
     /// Whether its PPP peer has failed to take the IPv4 address, and has only IPv6.
     pub has_failed_ipcp: bool,
 }

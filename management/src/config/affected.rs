@@ -338,11 +338,7 @@ fn pool_warnings(state: &State, old: &Pool, new: &Pool) -> Vec<FieldError> {
         warnings.push(pool_warning(old, "gateway", text));
     }
     if old.dns != new.dns {
-        let mut text = format!("{} use the old DNS servers {until}", sessions_will(all));
-        let mut removed = old.dns.iter().filter(|server| !new.dns.contains(server));
-        if removed.any(|server| model::private_block(*server).is_some()) {
-            text += "; a server on an inside network then needs a `pass` rule";
-        }
+        let text = format!("{} use the old DNS servers {until}", sessions_will(all));
         warnings.push(pool_warning(old, "dns", text));
     }
     warnings

@@ -106,6 +106,7 @@ fn policy_message(session: &Session) -> Option<proto::SessionPolicy> {
         reauthorised_at_ms: marks.reauthorised_at.to_wire(),
         rejected: marks.is_rejected.to_wire(),
         missing_prefix: marks.missing_prefix.to_wire(),
+        former_dns: marks.former_dns.to_wire(),
         failed_ipcp: marks.has_failed_ipcp.to_wire(),
         plan: effective.plan.to_wire(),
         burst: effective.burst.to_wire(),
@@ -179,6 +180,7 @@ impl TryFrom<proto::Session> for Session {
             )?,
             is_rejected: Field::read(policy.rejected, "session_policy.rejected")?,
             missing_prefix: Field::read(policy.missing_prefix, "session_policy.missing_prefix")?,
+            former_dns: Field::read(policy.former_dns, "session_policy.former_dns")?,
             has_failed_ipcp: Field::read(policy.failed_ipcp, "session_policy.failed_ipcp")?,
         };
         let effective = Effective {

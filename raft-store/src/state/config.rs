@@ -320,6 +320,7 @@ impl State {
             let has_new_rate = old.pool.rate != pool.rate && self.level >= LEVEL_SOURCES;
             effects.outdated.is_all |= old.pool.options != pool.options || has_new_rate;
             effects.touch(old.pool.group);
+            self.note_former_dns(&old.pool, pool, effects);
         }
         // A node can take over a touched group only after its data plane has this change.
         effects.touch(pool.group);
@@ -328,6 +329,27 @@ impl State {
         }
         effects.push(Change::PoolChanged(pool.name.clone()));
         Ok(())
+    }
+
+    /// Lets a pool's sessions remember the DNS servers that it loses, so that those stay reachable until the sessions end.
+    fn note_former_dns(&mut self, old: &Pool, new: &Pool, effects: &mut Effects) {
+        // The servers of a router's login come first, and those matter most.
+        const FORMER_DNS_MAX: usize = 8;
+        let lost = Vec::from_iter(old.dns.iter().filter(|server| !new.dns.contains(server)));
+        if lost.is_empty() || self.level < crate::command::LEVEL_SAFE_DEFAULTS {
+            return;
+        }
+        let sessions = Vec::from_iter(self.sessions().filter(|session| session.pool == new.name).cloned());
+        for session in sessions {
+            self.change(&session, effects, |changed| {
+                let former = &mut changed.marks.former_dns;
+                for server in &lost {
+                    if former.len() < FORMER_DNS_MAX && !former.contains(server) {
+                        former.push(**server);
+                    }
+                }
+            });
+        }
     }
 
     pub(super) fn remove_pool(&mut self, name: &str, effects: &mut Effects) -> Result<(), Refusal> {

@@ -13,12 +13,13 @@ const RESOLVERS_MAX: usize = 256;
 #[derive(Default)]
 pub(super) struct Resolvers(BTreeSet<IpAddr>);
 
-/// Returns the servers that RADIUS has given to a session.
-fn from_radius(session: &Session) -> impl Iterator<Item = IpAddr> {
-    session.authorisation.iter().flat_map(|given| {
+/// Returns the servers that a session has besides those of its pool: from RADIUS, or from before a change of the pool.
+fn own_servers(session: &Session) -> impl Iterator<Item = IpAddr> {
+    let from_radius = session.authorisation.iter().flat_map(|given| {
         let ipv4 = given.answer.dns.iter().copied().map(IpAddr::V4);
         ipv4.chain(given.answer.dns_v6.iter().copied().map(IpAddr::V6))
-    })
+    });
+    from_radius.chain(session.marks.former_dns.iter().copied().map(IpAddr::V4))
 }
 
 impl Resolvers {
@@ -28,7 +29,7 @@ impl Resolvers {
             all.extend(pool.dns.iter().copied().map(IpAddr::V4));
             all.extend(pool.ipv6.iter().flat_map(|ipv6| &ipv6.dns).copied().map(IpAddr::V6));
         }
-        for server in state.sessions().flat_map(|session| from_radius(session)) {
+        for server in state.sessions().flat_map(|session| own_servers(session)) {
             if all.len() < RESOLVERS_MAX {
                 all.insert(server);
             }
@@ -41,7 +42,7 @@ impl Resolvers {
         let (Change::SessionUp(session) | Change::SessionChanged(session)) = change else {
             return false;
         };
-        self.0.len() < RESOLVERS_MAX && from_radius(session).any(|server| !self.0.contains(&server))
+        self.0.len() < RESOLVERS_MAX && own_servers(session).any(|server| !self.0.contains(&server))
     }
 
     pub(super) fn networks(&self) -> BTreeSet<IpNet> {

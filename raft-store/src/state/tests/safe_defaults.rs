@@ -183,3 +183,16 @@ fn a_session_logs_in_again_only_while_its_value_is_unusable() {
     c.done(put([plan("gold", 100), plan("new", 50)], KnownNames::default()));
     assert_eq!(c.state.next_expiry(), None);
 }
+
+#[test]
+fn a_session_remembers_the_dns_servers_that_its_pool_loses() {
+    let mut c = cluster_with_gold();
+    let session = c.up(pppoe(1, 1, "ann"));
+    let old = c.state.pool(&session.pool).unwrap().clone();
+    let [first, second, third] = [1, 2, 3].map(|host| std::net::Ipv4Addr::new(10, 9, 0, host));
+    for dns in [vec![first, second], vec![second, third]] {
+        c.done(Command::PutPool(model::Pool { dns, ..old.clone() }));
+    }
+    c.state = State::from_sections(c.state.sections()).unwrap();
+    assert_eq!(c.state.session(session.id).unwrap().marks.former_dns, [old.dns, vec![first]].concat());
+}
