@@ -534,6 +534,8 @@ pub struct InsideSettings {
     pub resolvers: BTreeSet<IpNet>,
     /// The interfaces besides the core ports that lead to the Internet.
     pub uplinks: BTreeSet<String>,
+    /// Whether the dropped packets go to the firewall log.
+    pub is_logged: bool,
 }
 
 /// An address that no interface has, and that reaches whichever node is active for the group that it is routed to.

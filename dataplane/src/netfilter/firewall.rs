@@ -36,6 +36,12 @@ const LOG_LIMIT: &str = "limit rate 10/second burst 20 packets";
 /// The chain that marks the packets for which a `pass` rule opens an inside network.
 const OPENINGS: &str = "openings";
 
+/// Returns the statement that logs a packet under a rule's ID, to both the kernel log and the daemon's NFLOG group.
+pub(super) fn log_statement(id: &str) -> String {
+    let log = format!("log prefix \"{}{id}{}\"", PREFIX.0, PREFIX.1);
+    format!("{LOG_LIMIT} {log} {log} group {GROUP}")
+}
+
 /// Node-specific inputs for rendering the rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Site {
@@ -381,9 +387,7 @@ impl Site {
         for selector in self.selectors(firewall, rule) {
             let blocks = rule.verdict != Verdict::Pass;
             if rule.log || (blocks && firewall.log_blocked) {
-                // Log to both the kernel log and the daemon's NFLOG group.
-                let log = format!("log prefix \"{}{}{}\"", PREFIX.0, rule.id, PREFIX.1);
-                lines.push(format!("{selector}{LOG_LIMIT} {log} {log} group {GROUP}"));
+                lines.push(format!("{selector}{}", log_statement(&rule.id)));
             }
             for (condition, verdict) in verdicts(rule) {
                 lines.push(format!(

@@ -25,7 +25,10 @@ const PRIVATE: [(IpAddr, u8); 6] = [
     (IpAddr::V6(Ipv6Addr::new(0xfc00, 0, 0, 0, 0, 0, 0, 0)), 7),
 ];
 
-/// What subscribers reach of a network, numbered as in `bpf/common.h`.
+/// The name that stands for a rule's ID in the firewall log.
+const LOG_NAME: &str = "inside-network";
+
+/// The part of a network that subscribers reach, numbered as in `bpf/common.h`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reach {
     All,
@@ -43,6 +46,7 @@ pub(crate) struct Inside {
     radius: BTreeSet<SocketAddr>,
     /// The interfaces that lead to the Internet or to subscribers.
     exits: BTreeSet<String>,
+    is_logged: bool,
 }
 
 fn network(address: impl Into<IpAddr>, prefix_len: u8) -> IpNet {
@@ -99,7 +103,7 @@ impl Inside {
         let mut exits = settings.uplinks.clone();
         exits.extend(cfg.interfaces().map(str::to_owned));
         let resolvers = &settings.resolvers | &services.walled_garden.dns_servers;
-        Self { closed, open, resolvers, radius: settings.radius.clone(), exits }
+        Self { closed, open, resolvers, radius: settings.radius.clone(), exits, is_logged: settings.is_logged }
     }
 
     /// Returns the table for the eBPF programs, in which the longest prefix decides. It may close more than the rules
@@ -143,6 +147,16 @@ impl Inside {
         interface_set(self.exits.iter().map(String::as_str)).unwrap_or_default()
     }
 
+    /// Returns the rules that drop the matching packets, and log them if blocked packets are logged.
+    fn drop_rules(&self, selector: &str) -> Vec<String> {
+        let mut rules = Vec::new();
+        if self.is_logged {
+            rules.push(format!("{selector} {}", super::firewall::log_statement(LOG_NAME)));
+        }
+        rules.push(format!("{selector} counter drop"));
+        rules
+    }
+
     /// Returns the commands for table `t` that drop subscribers' packets for inside networks. `access` is the set of
     /// access interfaces.
     pub(super) fn commands(&self, t: &str, access: &str) -> Vec<String> {
@@ -159,11 +173,13 @@ impl Inside {
         for socket in &self.radius {
             let ip = if socket.is_ipv4() { "ip" } else { "ip6" };
             let address = socket.ip();
-            rules.push(format!("{ip} daddr {address} udp dport {} counter drop", socket.port()));
+            rules.extend(self.drop_rules(&format!("{ip} daddr {address} udp dport {}", socket.port())));
         }
         rules.extend(self.open_matches('d').iter().map(|to| format!("{to} return")));
-        rules.push(format!("oifname != {exits} counter drop"));
-        rules.extend(matches(&self.closed, "daddr").iter().map(|to| format!("{to} counter drop")));
+        rules.extend(self.drop_rules(&format!("oifname != {exits}")));
+        for to in matches(&self.closed, "daddr") {
+            rules.extend(self.drop_rules(&to));
+        }
 
         let mut lines = vec![format!("add chain inet {t} inside")];
         lines.extend(rules.iter().map(|rule| format!("add rule inet {t} inside {rule}")));

@@ -519,6 +519,7 @@ fn inside_settings(config: &Configuration, resolvers: &Resolvers) -> InsideSetti
         nat_exempt: config.firewall.nat_exempt_networks().into_iter().map(Into::into).collect(),
         resolvers: resolvers.networks(),
         uplinks,
+        is_logged: config.firewall.block_logging,
     }
 }
 

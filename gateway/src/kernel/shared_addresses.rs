@@ -92,6 +92,21 @@ impl<'a> Host<'a> {
         None
     }
 
+    /// Refuses a DNS server on a dedicated management network, which nothing opens to subscribers.
+    fn dns_error(&self, pool: &Pool) -> Option<FieldError> {
+        let own = self.config.raft_addr.ip();
+        let (label, network) = self.addresses.iter().find(|(_, network)| network.addr() == own)?;
+        let interface = label.split(':').next()?;
+        let plane = self.config.dataplane.as_ref()?;
+        let forwards = self.config.core().has(interface) || plane.access.iter().any(|port| port.interface == interface);
+        if interface == "lo" || forwards {
+            return None;
+        }
+        let server = pool.dns.iter().find(|server| network.contains(&IpAddr::V4(**server)))?;
+        let why = format!("has {server}, which is on the management network of {}; subscribers never reach that", self.config.name);
+        Some(FieldError::new(path(&["pools", &pool.name, "dns"]), why))
+    }
+
     /// Returns why RADIUS requests cannot be sent from the NAS address.
     fn radius_error(&self, radius: &RadiusConfig) -> Option<FieldError> {
         if radius.source != RadiusSource::NasAddress {
@@ -132,6 +147,7 @@ impl<'a> Host<'a> {
             .filter_map(|pool| self.nat_error(pool, state.group(pool.group)?.core_address));
         pools
             .chain(state.pools().filter_map(|pool| self.ipv6_error(pool)))
+            .chain(state.pools().filter_map(|pool| self.dns_error(pool)))
             .chain(self.radius_error(&config.radius))
             .chain(self.masquerade_errors(state, config))
             .collect()
