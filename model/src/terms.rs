@@ -70,6 +70,8 @@ pub struct Sources<'a> {
     pub customer: Option<&'a Subscriber>,
     /// Whether that record, or that of another of its names, is restricted.
     pub is_restricted: bool,
+    /// Whether its plan has pools, all of which are restricted. The session may have started in another pool.
+    pub has_restricted_pools: bool,
     /// Its pool.
     pub pool: &'a Pool,
     /// All plans.
@@ -317,7 +319,8 @@ impl Session {
     }
 
     /// Returns the plan that RADIUS has named, and by which message.
-    pub(crate) fn radius_plan(&self) -> (Option<&str>, Source) {
+    #[must_use]
+    pub fn radius_plan(&self) -> (Option<&str>, Source) {
         match self.coa().filter(|coa| coa.plan.is_change()) {
             Some(coa) => (coa.plan.value().map(String::as_str), Source::Coa),
             None => (self.accepted().and_then(|terms| terms.plan.as_deref()), Source::Radius),

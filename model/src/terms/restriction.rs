@@ -79,12 +79,15 @@ impl Sources<'_> {
 
     /// Returns the first reason for which the session belongs in the walled garden.
     fn restriction(&self, terms: &Resolved<'_>, names_garden: bool) -> Option<Restriction> {
-        let Self { session, is_restricted, pool, plans, .. } = *self;
+        let Self { session, customer, is_restricted, has_restricted_pools, pool, plans } = *self;
         let plan = terms.plan.map(|(plan, _)| plan);
         let result = session.accepted().map(|terms| terms.result);
         let all = || plan.into_iter().chain(self.further_plans());
         let mut filters =
             session.radius_filters().iter().chain(all().flat_map(|plan| &plan.filters));
+        // A plan from RADIUS replaces the customer's rates, but does not lift its block.
+        let own_plan = customer.and_then(|customer| plans.get(&customer.plan));
+        let has_blocking_plan = plans.known.is_some() && own_plan.is_some_and(|plan| plan.is_restricted);
         let is_throttled = plan.is_some_and(|plan| plan.over_quota_rate.is_some());
         // An unusable rate does not restrict a session that has finite rates from elsewhere.
         let lacks_rate = DIRECTIONS.into_iter().any(|direction| terms.lacks_rate(direction));
@@ -99,9 +102,9 @@ impl Sources<'_> {
             Some(Restriction::Customer)
         } else if names_garden || filters.any(|name| plans.restricts(name)) {
             Some(Restriction::Filter)
-        } else if all().any(|plan| plan.is_restricted) {
+        } else if has_blocking_plan || all().any(|plan| plan.is_restricted) {
             Some(Restriction::Plan)
-        } else if pool.options.is_restricted {
+        } else if pool.options.is_restricted || has_restricted_pools {
             Some(Restriction::Pool)
         } else if session.marks.is_over_quota && !is_throttled {
             Some(Restriction::Quota)

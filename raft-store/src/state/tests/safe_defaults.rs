@@ -196,3 +196,22 @@ fn a_session_remembers_the_dns_servers_that_its_pool_loses() {
     c.state = State::from_sections(c.state.sections()).unwrap();
     assert_eq!(c.state.session(session.id).unwrap().marks.former_dns, [old.dns, vec![first]].concat());
 }
+
+#[test]
+fn a_plan_blocks_under_a_plan_from_radius_and_through_its_pools() {
+    let mut c = cluster_with_gold();
+    let host = c.up(lease(3, b"", None));
+    let mut garden = c.state.pool(&host.pool).unwrap().clone();
+    garden.options.is_restricted = true;
+    let cut = model::Plan { pools: vec![garden.name.clone()], ..plan("cut", 1) };
+    let unpaid = model::Plan { is_restricted: true, ..plan("unpaid", 1) };
+    c.done(Command::PutPool(garden));
+    c.done(put([cut, plan("gold", 100), unpaid], KnownNames::default()));
+
+    let ann = c.up(login(1, "ann", naming("gold"))).id;
+    c.done(Command::PutSubscriber(customer("ann", "unpaid")));
+    assert_eq!(restriction(&c, ann), Some(Restriction::Plan));
+    let bob = c.up(pppoe(2, 2, "bob")).id;
+    c.done(Command::PutSubscriber(customer("bob", "cut")));
+    assert_eq!(restriction(&c, bob), Some(Restriction::Pool));
+}
