@@ -24,8 +24,21 @@ fn is_limiting(attribute: AttributeId) -> bool {
 fn lacking(problem: &Problem, terms: &Terms) -> Option<UnusableValue> {
     let Problem { attribute, why, .. } = problem;
     let value = unquoted(&problem.value);
+    // A bad rate does no harm if other attributes give the rates of both directions.
+    let has_rates = terms.down_bps.is_some() && terms.up_bps.is_some();
     // These values differ for each subscriber or cannot be typed, so the operator names the attribute.
     let whole_attribute = UnusableValue::new(UnusableKind::Other, &attribute.to_string());
+    if *why == BadValue::NoEffect
+        && let Some(purpose) = ::radius::unapplied(*attribute, &value)
+    {
+        // Cisco-AVPair carries many things, so the operator names its value.
+        let name = if *attribute == attr::CISCO_AVPAIR { value } else { whole_attribute.value };
+        return match purpose {
+            ::radius::Unapplied::Rate if has_rates => None,
+            ::radius::Unapplied::Rate => Some(UnusableValue::new(UnusableKind::Rate, &name)),
+            ::radius::Unapplied::Restriction => Some(UnusableValue::new(UnusableKind::Other, &name)),
+        };
+    }
     let kind = match why {
         BadValue::NoPlan => UnusableKind::Plan,
         BadValue::NoAlias => UnusableKind::Filter,
@@ -58,8 +71,7 @@ fn lacking(problem: &Problem, terms: &Terms) -> Option<UnusableValue> {
         | BadValue::OtherPlan
         | BadValue::NoEffect => return None,
     };
-    // A bad rate does no harm if other attributes give the rates of both directions.
-    if kind == UnusableKind::Rate && terms.down_bps.is_some() && terms.up_bps.is_some() {
+    if kind == UnusableKind::Rate && has_rates {
         return None;
     }
     Some(UnusableValue { kind, value })
@@ -148,7 +160,9 @@ pub(super) fn handle(
     problems.retain(|problem| {
         let Some(value) = lacking(problem, terms) else { return true };
         let is_explained = plans.explains(&value.value);
-        if !is_explained && (is_checked || problem.why != BadValue::NoAlias) {
+        // The former release knows neither unknown filters nor these attributes as unusable.
+        let is_new_kind = problem.why == BadValue::NoAlias || ::radius::unapplied(problem.attribute, &problem.value).is_some();
+        if !is_explained && (is_checked || !is_new_kind) {
             unexplained.push((value.kind, describe(problem)));
         }
         if is_checked && !is_derived(&value, problem, terms) {
@@ -196,6 +210,22 @@ pub(super) fn handle(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn other_gateways_blocks_and_rates_are_unusable() {
+        let ascend_rate = AttributeId { vendor: 529, number: 255 };
+        let rows = [
+            (attr::CISCO_AVPAIR, "ip:outacl=BLOCK", Some((UnusableKind::Other, "ip:outacl=BLOCK"))),
+            (attr::CISCO_AVPAIR, "ip:dns-servers=192.0.2.53", None),
+            (AttributeId { vendor: 0, number: 92 }, "deny in ip", Some((UnusableKind::Other, "Attr-92"))),
+            (ascend_rate, "0x00989680", Some((UnusableKind::Rate, "Attr-26.529.255"))),
+        ];
+        for (attribute, value, want) in rows {
+            let problem = Problem { attribute, value: format!("{value:?}"), why: BadValue::NoEffect };
+            let want = want.map(|(kind, name)| UnusableValue::new(kind, name));
+            assert_eq!(lacking(&problem, &Terms::default()), want);
+        }
+    }
 
     #[test]
     fn a_description_gives_back_the_value_that_the_operator_names() {
