@@ -59,23 +59,26 @@ pub(super) async fn firewall_errors(
     }
 }
 
-/// Returns an error for each rule that newly names an interface which this data node lacks. Such a rule matches nothing.
+/// Returns an error for each rule that names an interface which this data node lacks, if the rule or the lack is new.
+/// Such a rule matches nothing.
 pub(super) async fn missing_interfaces(
     context: &NodeContext,
     state: &State,
     config: &Configuration,
 ) -> Vec<FieldError> {
-    let before = &settings::running(state).config.firewall;
+    let running = &settings::running(state).config;
+    let before = &running.firewall;
+    let deleted = &configured_interfaces(context, running) - &configured_interfaces(context, config);
     let mut named = Vec::new();
     for (id, rule) in &config.firewall.rules {
         if let Some(name) = &rule.interface
-            && before.rules.get(id).is_none_or(|old| old.interface != rule.interface)
+            && (deleted.contains(name) || before.rules.get(id).is_none_or(|old| old.interface != rule.interface))
         {
             named.push(("rules", id, name));
         }
     }
     for (id, rule) in &config.firewall.nat {
-        if before.nat.get(id).is_none_or(|old| old.interface != rule.interface) {
+        if deleted.contains(&rule.interface) || before.nat.get(id).is_none_or(|old| old.interface != rule.interface) {
             named.push(("nat", id, &rule.interface));
         }
     }
@@ -84,7 +87,8 @@ pub(super) async fn missing_interfaces(
         return Vec::new();
     }
 
-    let known = interface_names(context, config).await;
+    // The devices that the commit deletes still exist.
+    let known = &interface_names(context, config).await - &deleted;
     let mut errors = Vec::new();
     for (kind, id, name) in named {
         if !known.contains(name) {
@@ -104,18 +108,23 @@ pub(super) fn is_missing_interface(error: &FieldError) -> bool {
     error.path.starts_with("firewall.") && error.path.ends_with(".interface")
 }
 
+/// Returns the VLAN devices and tunnels that a configuration creates. Only the active node has those of the tunnels.
+fn configured_interfaces(context: &NodeContext, config: &Configuration) -> BTreeSet<String> {
+    let links = config.links_of(&context.config.name).into_iter().filter(|link| link.vlan.is_some());
+    links.map(|link| link.name).chain(config.vpn.wireguard.keys().cloned()).collect()
+}
+
 /// Returns the names by which a rule can refer to this node's interfaces, including those that `config` creates.
 async fn interface_names(context: &NodeContext, config: &Configuration) -> BTreeSet<String> {
     let links = dataplane::host::links().await.unwrap_or_default();
     let mut names: BTreeSet<String> = links.into_iter().map(|link| link.name).collect();
     names.extend(config.links_of(&context.config.name).into_iter().map(|link| link.name));
+    names.extend(configured_interfaces(context, config));
     names.extend(context.config.core().interfaces().map(str::to_owned));
     for access in context.access_ports() {
         names.insert(format!("port{}", access.port));
         names.insert(access.interface.clone());
     }
-    // Only the active node has the devices of the tunnels.
-    names.extend(config.vpn.wireguard.keys().cloned());
     if config.vpn.ipsec.userspace {
         names.insert(IPSEC_DEVICE.to_owned());
     }
