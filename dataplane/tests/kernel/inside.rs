@@ -112,6 +112,7 @@ fn resolvers_and_listed_networks_are_open_but_not_their_radius_port() {
             radius: [socket(RADIUS)].into(),
             nat_exempt: hosts(&["10.0.0.7:0"]),
             resolvers: hosts(&[OFFICE, OFFICE6]),
+            is_logged: true,
             ..InsideSettings::default()
         };
         let walled_garden = WalledGarden { allowed: hosts(&[RADIUS]), ..WalledGarden::default() };

@@ -98,7 +98,7 @@ impl<'a> Host<'a> {
         let (label, network) = self.addresses.iter().find(|(_, network)| network.addr() == own)?;
         let interface = label.split(':').next()?;
         let plane = self.config.dataplane.as_ref()?;
-        let forwards = self.config.core().has(interface) || plane.access.iter().any(|port| port.interface == interface);
+        let forwards = self.config.core().interfaces().any(|name| name == interface) || plane.access.iter().any(|port| port.interface == interface);
         if interface == "lo" || forwards {
             return None;
         }

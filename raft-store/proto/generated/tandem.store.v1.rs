@@ -195,6 +195,8 @@ pub struct Terms {
     pub unusable_values: ::prost::alloc::vec::Vec<UnusableValue>,
     #[prost(bool, tag = "25")]
     pub from_server: bool,
+    #[prost(uint32, optional, tag = "26")]
+    pub retry_s: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FilterGroup {
@@ -895,6 +897,11 @@ pub struct PoolOptions {
     pub first_packet_dhcp: bool,
     #[prost(bool, tag = "14")]
     pub beside: bool,
+    /// These two exist since level 15.
+    #[prost(bool, tag = "15")]
+    pub unlimited_down: bool,
+    #[prost(bool, tag = "16")]
+    pub unlimited_up: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SessionPolicy {
@@ -948,6 +955,8 @@ pub struct SessionPolicy {
     pub late_account: ::core::option::Option<LateAccount>,
     #[prost(uint64, optional, tag = "31")]
     pub reauthorised_at_ms: ::core::option::Option<u64>,
+    #[prost(fixed32, repeated, tag = "32")]
+    pub former_dns: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OwnRate {
