@@ -43,6 +43,7 @@ mod urls;
 mod vpn;
 
 pub use compile::groups_and_pools;
+pub(crate) use missing_rates::pool_without_rate;
 pub use amend::{Amendment, Planner};
 pub use api::url_mask::MASK;
 pub use commit::{dry_run_changes, dry_run_here, first};

@@ -25,9 +25,20 @@ fn lacks_own_rate(pool: &Pool, direction: Direction) -> bool {
         && options.line_share.is_none()
 }
 
+/// Returns whether neither a pool nor its plan says anything about a rate.
+fn lacks_rate(pool: &Pool, direction: Direction, state: &State) -> bool {
+    let plan = pool.options.plan.as_ref().and_then(|name| state.plans().get(name));
+    lacks_own_rate(pool, direction) && !plan.is_some_and(|plan| plan.is_restricted || plan.bps(direction).is_some())
+}
+
+/// Returns a pool that takes any subscriber, and for which nobody has set a download rate.
+pub(crate) fn pool_without_rate(state: &State) -> Option<&str> {
+    let pool = state.pools().find(|pool| !pool.options.is_on_request && lacks_rate(pool, Direction::Down, state))?;
+    Some(&pool.name)
+}
+
 fn pool_error(pool: &Pool, direction: Direction, before: &State, after: &State) -> Option<String> {
-    let plan = pool.options.plan.as_ref().and_then(|name| after.plans().get(name));
-    if !lacks_own_rate(pool, direction) || plan.is_some_and(|plan| plan.is_restricted || plan.bps(direction).is_some()) {
+    if !lacks_rate(pool, direction, after) {
         return None;
     }
     match before.pool(&pool.name) {

@@ -50,11 +50,16 @@ pub struct ImportPlan {
 
 /// Whether a plan, or each of its pools, puts its customers in the walled garden.
 fn restricts(state: &State, plan: &str) -> bool {
-    let is_restricted =
-        |pool: &String| state.pool(pool).is_some_and(|pool| pool.options.is_restricted);
-    state.plans().get(plan).is_some_and(|plan| {
-        plan.is_restricted || (!plan.pools.is_empty() && plan.pools.iter().all(is_restricted))
-    })
+    state.plans().get(plan).is_some_and(|plan| plan.is_restricted || state.are_all_restricted(&plan.pools))
+}
+
+/// Returns whether a row would let a new customer in with an empty cell for its plan, and with no rates.
+fn lacks_plan(state: &State, row: &CustomerRow) -> bool {
+    let request = &row.request;
+    request.plan.as_deref() == Some("")
+        && request.rate_down.or(request.rate_up).is_none()
+        && request.state.is_none_or(|wanted| wanted == UserState::Active)
+        && record(state, &row.username).is_none()
 }
 
 /// Returns a plan's name without its case, accents and kind of spaces.
@@ -144,12 +149,22 @@ impl ImportPlan {
             ..Self::default()
         };
 
+        // Beside rows with plans, an empty cell is a gap in the list. It matters where the pool sets no limit.
+        let has_plans = rows.iter().any(|row| row.request.plan.as_ref().is_some_and(|name| !name.is_empty()));
+        let open_pool = if has_plans { crate::config::pool_without_rate(state) } else { None };
+
         let total = rows.len();
         for (done, mut row) in rows.into_iter().enumerate() {
             if done % PROGRESS_ROWS == 0 {
                 on_progress(done, total);
             }
             let line = row.line;
+            if let Some(pool) = open_pool && lacks_plan(state, &row) {
+                let why = format!(
+                    "is empty, and pool {pool} has no rate: name a plan, or give the pool a rate, a plan or `unlimited`"
+                );
+                plan.errors.push(line, "plan", why);
+            }
             let mut columns = present_columns;
             if devices::needs_customer(state, &row) {
                 match devices::as_customer(state, &row) {

@@ -30,6 +30,7 @@ async fn import_errors(client: &client::Client, file: &[u8]) -> Vec<String> {
 async fn a_customer_import_is_all_or_nothing() {
     let site = Site::start(&[]).await;
     site.add_plans(&["Gold"]).await;
+    site.allow_unlimited().await;
     let client = site.client().await;
     let state = || site.daemon.member.get().unwrap().context.store.state();
     let before = state().subscribers().count();
@@ -138,8 +139,9 @@ async fn an_import_names_who_is_let_in_and_suspended() {
     let site = Site::start(&[]).await;
     let client = site.client().await;
     let first = "user,password,state,plan\nann,x,suspended,\nbob,x,suspended,\ncid,x,,gold\n02 00 00 00 ab 04,,,\n020000-00ab02,,,\n";
-    assert_eq!(import_errors(&client, first.as_bytes()).await, ["line 4, plan"]);
     site.add_plans(&["gold"]).await;
+    assert_eq!(import_errors(&client, first.as_bytes()).await, ["line 5, plan"], "the hosts have no plan");
+    site.allow_unlimited().await;
     let report = import(&client, first.as_bytes(), false).await.unwrap();
     assert_eq!(report.let_in.first, ["cid", "02:00:00:00:ab:04", "02:00:00:00:ab:02"]);
     assert_eq!(report.suspended.count, 2);
