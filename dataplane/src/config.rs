@@ -453,7 +453,7 @@ pub struct Services {
     pub tunnels: Option<VpnEndpoint>,
     /// The destinations that restricted sessions can reach.
     pub walled_garden: WalledGarden,
-    /// What decides which networks are closed to subscribers.
+    /// The settings that close inside networks to subscribers.
     pub inside: InsideSettings,
     /// The cluster's address for RADIUS, if it has one.
     pub nas: Option<NasAddress>,

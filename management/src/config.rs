@@ -42,14 +42,14 @@ mod uplinks;
 mod urls;
 mod vpn;
 
-pub use compile::groups_and_pools;
-pub(crate) use missing_rates::pool_without_rate;
 pub use amend::{Amendment, Planner};
 pub use api::url_mask::MASK;
 pub use commit::{dry_run_changes, dry_run_here, first};
+pub use compile::groups_and_pools;
 pub use confirm::watch;
 pub(crate) use confirm::{problem as rollback_problem, unconfirmed};
 pub use direct::TreeSource;
+pub(crate) use missing_rates::pool_without_rate;
 pub use recipients::unmasked;
 pub use secrets::masked;
 pub use store::ConfigStore;

@@ -17,7 +17,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 pub struct Authorisation {
     /// How the servers know the session.
     pub identity: RadiusIdentity,
-    /// What the server has last said about it.
+    /// The attributes of the server's last answer.
     pub answer: RadiusAnswer,
 }
 

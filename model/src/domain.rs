@@ -482,9 +482,9 @@ pub struct Session {
     pub authorisation: Option<Box<Authorisation>>,
     /// IPv6 state, if the pool has IPv6.
     pub ipv6: Option<Box<SessionIpv6>>,
-    /// What an operator or a CoA has changed.
+    /// The changes by an operator or a CoA.
     pub overrides: Overrides,
-    /// What has happened to it.
+    /// The records of its quota, accounting and reauthorisation.
     pub marks: Marks,
     /// Its rates, plan and restriction, which the state machine derives.
     pub effective: Derived<Effective>,

@@ -8,13 +8,13 @@ use crate::{
 };
 use std::ops::Deref;
 
-/// What an operator or a CoA has said about a running session. It takes precedence over the server's answer.
+/// The changes that an operator or a CoA has made to a running session. They take precedence over the server's answer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Overrides {
     /// Rates that an operator has set for this session, or below cluster level 11 RADIUS. A CoA ends them in the
     /// directions that it decides.
     pub own_rate: DownAndUp<Option<u64>>,
-    /// What CoA-Requests have changed, apart from the Session-Timeout.
+    /// The sum of its CoA-Requests, apart from the Session-Timeout.
     pub coa: Option<Box<TermsPatch>>,
     /// When the Session-Timeout of a CoA ends it, unless its DHCP client renews first.
     pub times_out_at: Option<UnixMs>,
@@ -38,7 +38,7 @@ impl Overrides {
     }
 }
 
-/// What has happened to a session, as far as later decisions or accounting need to know.
+/// The facts about a running session that later decisions and accounting need.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Marks {
     /// The download that preceded the quota from RADIUS, and does not count towards it.
@@ -67,7 +67,7 @@ pub struct Marks {
     pub has_failed_ipcp: bool,
 }
 
-/// What a session gets, and the data plane enforces.
+/// The terms in effect, which the data plane enforces.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Effective {
     /// The rates in both directions.
@@ -110,7 +110,7 @@ impl<T> Deref for Derived<T> {
     }
 }
 
-/// What a session passes on to a successor that the server has not been asked about.
+/// The terms that a successor inherits if the server is not asked about it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Inheritance {
     /// The last answer, with the changes by CoA. `None` if RADIUS had no part in the login.

@@ -408,11 +408,16 @@ impl LocalUserRequest {
         let pools = Vec::from_iter(pools);
         let is_new_pool = existing.is_none_or(|old| old.pool != self.pool);
         let pool = pools.iter().find(|pool| Some(&pool.name) == self.pool.as_ref());
-        if is_new_pool && !has_no_password && username.parse::<MacAddr>().is_err()
+        if is_new_pool
+            && !has_no_password
+            && username.parse::<MacAddr>().is_err()
             && let Some(pool) = pool
             && !pool.serves((pool.group, model::GroupService::Pppoe))
         {
-            errors.push(FieldError::new("pool", "serves only DHCP, so this PPP user could not log in"));
+            errors.push(FieldError::new(
+                "pool",
+                "serves only DHCP, so this PPP user could not log in",
+            ));
         }
 
         match plan_subscriber(&user, pools.into_iter()) {

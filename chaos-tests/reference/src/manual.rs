@@ -425,7 +425,12 @@ impl Manual {
             (session.is_rejected, "reject"),
             (customer.standing == Standing::Restricted, "customer"),
             (session.filters.contains(Filter::Debtors), "filter"),
-            (plan == Some(Plan::Blocked) || customer.plan == Some(Plan::Blocked) || session.extras.contains(&Extra::Redirect), "plan"),
+            (
+                plan == Some(Plan::Blocked)
+                    || customer.plan == Some(Plan::Blocked)
+                    || session.extras.contains(&Extra::Redirect),
+                "plan",
+            ),
             (session.pool == Pool::Restricted, "pool"),
             (is_unusable, "unusable"),
             (has_no_service, "no_service"),

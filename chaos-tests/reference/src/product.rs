@@ -196,7 +196,8 @@ impl Product {
         let mut routes: Vec<String> = session.routes().map(|route| route.to_string()).collect();
         routes.sort();
         routes.dedup();
-        let (tree, guaranteed) = (limit_tree(&self.node.state), session.effective.guaranteed);
+        let tree = limit_tree(&self.node.state);
+        let guaranteed = session.effective.guaranteed;
         let guaranteed = guaranteed.map_or([0; 2], |rate| [rate.down_bps, rate.up_bps].map(mbps));
         Some(Service {
             pool: session.pool.clone(),

@@ -179,7 +179,8 @@ async fn usage_from_a_day_that_is_no_longer_kept_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_debtor_is_not_removed_while_something_else_admits_the_host() {
     let site = Site::start().await;
-    let (host, mac) = ("10.64.9.4", "02:00:00:00:09:05");
+    let host = "10.64.9.4";
+    let mac = "02:00:00:00:09:05";
     site.ok(&["policy", "allow", host]);
     let reservation = "pools.ipoe.reservations.\"10.64.9.5\".mac";
     site.ok(&["config", "set", reservation, mac]);

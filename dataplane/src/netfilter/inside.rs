@@ -103,7 +103,14 @@ impl Inside {
         let mut exits = settings.uplinks.clone();
         exits.extend(cfg.interfaces().map(str::to_owned));
         let resolvers = &settings.resolvers | &services.walled_garden.dns_servers;
-        Self { closed, open, resolvers, radius: settings.radius.clone(), exits, is_logged: settings.is_logged }
+        Self {
+            closed,
+            open,
+            resolvers,
+            radius: settings.radius.clone(),
+            exits,
+            is_logged: settings.is_logged,
+        }
     }
 
     /// Returns the table for the eBPF programs, in which the longest prefix decides. It may close more than the rules
@@ -173,7 +180,9 @@ impl Inside {
         for socket in &self.radius {
             let ip = if socket.is_ipv4() { "ip" } else { "ip6" };
             let address = socket.ip();
-            rules.extend(self.drop_rules(&format!("{ip} daddr {address} udp dport {}", socket.port())));
+            rules.extend(
+                self.drop_rules(&format!("{ip} daddr {address} udp dport {}", socket.port())),
+            );
         }
         rules.extend(self.open_matches('d').iter().map(|to| format!("{to} return")));
         rules.extend(self.drop_rules(&format!("oifname != {exits}")));

@@ -98,12 +98,16 @@ impl<'a> Host<'a> {
         let (label, network) = self.addresses.iter().find(|(_, network)| network.addr() == own)?;
         let interface = label.split(':').next()?;
         let plane = self.config.dataplane.as_ref()?;
-        let forwards = self.config.core().interfaces().any(|name| name == interface) || plane.access.iter().any(|port| port.interface == interface);
+        let forwards = self.config.core().interfaces().any(|name| name == interface)
+            || plane.access.iter().any(|port| port.interface == interface);
         if interface == "lo" || forwards {
             return None;
         }
         let server = pool.dns.iter().find(|server| network.contains(&IpAddr::V4(**server)))?;
-        let why = format!("has {server}, which is on the management network of {}; subscribers never reach that", self.config.name);
+        let why = format!(
+            "has {server}, which is on the management network of {}; subscribers never reach that",
+            self.config.name
+        );
         Some(FieldError::new(path(&["pools", &pool.name, "dns"]), why))
     }
 

@@ -68,17 +68,21 @@ pub(super) async fn missing_interfaces(
 ) -> Vec<FieldError> {
     let running = &settings::running(state).config;
     let before = &running.firewall;
-    let deleted = &configured_interfaces(context, running) - &configured_interfaces(context, config);
+    let deleted =
+        &configured_interfaces(context, running) - &configured_interfaces(context, config);
     let mut named = Vec::new();
     for (id, rule) in &config.firewall.rules {
         if let Some(name) = &rule.interface
-            && (deleted.contains(name) || before.rules.get(id).is_none_or(|old| old.interface != rule.interface))
+            && (deleted.contains(name)
+                || before.rules.get(id).is_none_or(|old| old.interface != rule.interface))
         {
             named.push(("rules", id, name));
         }
     }
     for (id, rule) in &config.firewall.nat {
-        if deleted.contains(&rule.interface) || before.nat.get(id).is_none_or(|old| old.interface != rule.interface) {
+        if deleted.contains(&rule.interface)
+            || before.nat.get(id).is_none_or(|old| old.interface != rule.interface)
+        {
             named.push(("nat", id, &rule.interface));
         }
     }
@@ -110,7 +114,8 @@ pub(super) fn is_missing_interface(error: &FieldError) -> bool {
 
 /// Returns the VLAN devices and tunnels that a configuration creates. Only the active node has those of the tunnels.
 fn configured_interfaces(context: &NodeContext, config: &Configuration) -> BTreeSet<String> {
-    let links = config.links_of(&context.config.name).into_iter().filter(|link| link.vlan.is_some());
+    let links =
+        config.links_of(&context.config.name).into_iter().filter(|link| link.vlan.is_some());
     links.map(|link| link.name).chain(config.vpn.wireguard.keys().cloned()).collect()
 }
 

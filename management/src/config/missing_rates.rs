@@ -28,12 +28,15 @@ fn lacks_own_rate(pool: &Pool, direction: Direction) -> bool {
 /// Returns whether neither a pool nor its plan says anything about a rate.
 fn lacks_rate(pool: &Pool, direction: Direction, state: &State) -> bool {
     let plan = pool.options.plan.as_ref().and_then(|name| state.plans().get(name));
-    lacks_own_rate(pool, direction) && !plan.is_some_and(|plan| plan.is_restricted || plan.bps(direction).is_some())
+    lacks_own_rate(pool, direction)
+        && !plan.is_some_and(|plan| plan.is_restricted || plan.bps(direction).is_some())
 }
 
 /// Returns a pool that takes any subscriber, and for which nobody has set a download rate.
 pub(crate) fn pool_without_rate(state: &State) -> Option<&str> {
-    let pool = state.pools().find(|pool| !pool.options.is_on_request && lacks_rate(pool, Direction::Down, state))?;
+    let pool = state
+        .pools()
+        .find(|pool| !pool.options.is_on_request && lacks_rate(pool, Direction::Down, state))?;
     Some(&pool.name)
 }
 
@@ -47,8 +50,13 @@ fn pool_error(pool: &Pool, direction: Direction, before: &State, after: &State) 
         }
         Some(_) => None,
         None => {
-            let other = before.pools().find(|other| other.group == pool.group && is_limited(other, direction, before))?;
-            Some(format!("is missing, so the new pool would set no limit, unlike pool {}", other.name))
+            let other = before
+                .pools()
+                .find(|other| other.group == pool.group && is_limited(other, direction, before))?;
+            Some(format!(
+                "is missing, so the new pool would set no limit, unlike pool {}",
+                other.name
+            ))
         }
     }
 }
@@ -63,7 +71,8 @@ fn has_rate(plan: &PlanConfig, direction: Direction) -> bool {
 /// Returns whether a plan newly lacks a rate that it evidently needs: it has the other direction's, or had this one.
 fn newly_lacks_rate(plan: &PlanConfig, old: Option<&PlanConfig>, direction: Direction) -> bool {
     // These plans get their rates elsewhere, or need none.
-    let needs_none = plan.restricted || plan.additive || plan.line_rate.is_some() || !plan.parameters.is_empty();
+    let needs_none =
+        plan.restricted || plan.additive || plan.line_rate.is_some() || !plan.parameters.is_empty();
     if needs_none || has_rate(plan, direction) {
         return false;
     }
@@ -88,10 +97,15 @@ pub(super) fn errors(config: &Configuration, before: &State, after: &State) -> V
                 errors.push(FieldError::new(path(&["pools", &pool.name, key]), why));
             }
         }
-        let Some(pool) = after.pools().find(|pool| lacks_own_rate(pool, direction)) else { continue };
+        let Some(pool) = after.pools().find(|pool| lacks_own_rate(pool, direction)) else {
+            continue;
+        };
         for (name, plan) in &config.plans {
             if newly_lacks_rate(plan, old_plans.get(name), direction) {
-                let why = format!("is missing, and pool {} has none either: give the plan a rate, or `unlimited`", pool.name);
+                let why = format!(
+                    "is missing, and pool {} has none either: give the plan a rate, or `unlimited`",
+                    pool.name
+                );
                 errors.push(FieldError::new(path(&["plans", name, key]), why));
             }
         }

@@ -87,9 +87,15 @@ fn copy(from: &Tree, to: &mut Tree, keys: &[&str]) {
 pub(super) fn stranded_addresses(before: &State, after: &State) -> Vec<FieldError> {
     let mut errors = Vec::new();
     for pool in before.pools().filter(|pool| after.pool(&pool.name).is_none()) {
-        let is_stranded = |address| pool.contains(address) && !after.pools().any(|other| other.contains(address));
-        if let Some(customer) = before.subscribers().find(|customer| customer.address.is_some_and(is_stranded)) {
-            let why = format!("has the fixed address of {}: give that customer another address first", customer.username);
+        let is_stranded =
+            |address| pool.contains(address) && !after.pools().any(|other| other.contains(address));
+        if let Some(customer) =
+            before.subscribers().find(|customer| customer.address.is_some_and(is_stranded))
+        {
+            let why = format!(
+                "has the fixed address of {}: give that customer another address first",
+                customer.username
+            );
             errors.push(FieldError::new(path(&["pools", &pool.name]), why));
         }
     }

@@ -196,7 +196,9 @@ impl Configuration {
             order: 0,
             has_pppoe: pool.pppoe,
             is_beside: pool.beside,
-            is_unlimited: model::DownAndUp::from_fn(|direction| pool.rate(direction).and_then(crate::BitRate::get) == Some(0)),
+            is_unlimited: model::DownAndUp::from_fn(|direction| {
+                pool.rate(direction).and_then(crate::BitRate::get) == Some(0)
+            }),
         })
     }
 

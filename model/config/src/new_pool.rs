@@ -9,7 +9,7 @@ use ipnet::Ipv6Net;
 use model::private_block;
 use std::net::Ipv4Addr;
 
-/// What the operator has typed for a setting.
+/// The operator's input for one setting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Typed<T> {
     /// Nothing, so the setting is inherited.
@@ -154,7 +154,11 @@ impl NewPool {
         pool.nat = settled(nat, PoolSetting::Nat, &mut questions);
         // A pool that must be named serves the same customers, so it must not be a way around their limits.
         let continued = if self.restricted { Vec::new() } else { self.default_pools(config) };
-        let plan = if self.has_typed_rates() && self.plan == Typed::Nothing { &Typed::Without } else { &self.plan };
+        let plan = if self.has_typed_rates() && self.plan == Typed::Nothing {
+            &Typed::Without
+        } else {
+            &self.plan
+        };
         let plan = choose(plan, &continued, "plans", |pool| &pool.plan);
         pool.plan = settled(plan, PoolSetting::Plan, &mut questions);
         let down = choose(&self.rate_down, &continued, "download rates", |pool| &pool.rate_down);

@@ -318,6 +318,12 @@ impl CoaSenderConfig {
 }
 
 impl RadiusConfig {
+    /// Returns whether the server knows a DHCP client by its access line alone.
+    #[must_use]
+    pub fn is_line_the_account(&self) -> bool {
+        self.dhcp == DhcpLogin::CircuitId && !self.formats.dhcp_username.contains("{mac")
+    }
+
     /// Maximum number of values in `ignored`.
     pub const IGNORED_MAX: usize = 1024;
 

@@ -87,7 +87,8 @@ impl Sources<'_> {
             session.radius_filters().iter().chain(all().flat_map(|plan| &plan.filters));
         // A plan from RADIUS replaces the customer's rates, but does not lift its block.
         let own_plan = customer.and_then(|customer| plans.get(&customer.plan));
-        let has_blocking_plan = plans.known.is_some() && own_plan.is_some_and(|plan| plan.is_restricted);
+        let has_blocking_plan =
+            plans.known.is_some() && own_plan.is_some_and(|plan| plan.is_restricted);
         let is_throttled = plan.is_some_and(|plan| plan.over_quota_rate.is_some());
         // An unusable rate does not restrict a session that has finite rates from elsewhere.
         let lacks_rate = DIRECTIONS.into_iter().any(|direction| terms.lacks_rate(direction));

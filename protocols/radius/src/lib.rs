@@ -112,7 +112,7 @@ pub use limits::{INTERIM_S_MIN, Limits, Names};
 pub use rates::{RateLimit, is_rate};
 pub use request::{Credentials, Request};
 pub use session::{Addresses, Identity, Nas, PortType};
-pub use unapplied::{Unapplied, unapplied};
 pub use table::{Mapping, Meaning, is_allowance, is_name};
+pub use unapplied::{Unapplied, unapplied};
 pub use window::Overload;
 pub use wire::{Authenticator, Code, PACKET_OCTETS_MAX, Packet};

@@ -16,7 +16,8 @@ const NOKIA: u32 = 6527;
 const CHILLISPOT: u32 = 14559;
 
 /// The parts of Cisco-AVPair values that name access lists, redirections and VRFs.
-const CISCO_RESTRICTIONS: [&str; 6] = ["inacl", "outacl", "access-group", "redirect", "vrf", "traffic-class"];
+const CISCO_RESTRICTIONS: [&str; 6] =
+    ["inacl", "outacl", "access-group", "redirect", "vrf", "traffic-class"];
 
 /// Returns the purpose of an attribute without effect, if a session would get more for the lack of it. `value` is its text.
 #[must_use]
@@ -32,7 +33,9 @@ pub fn unapplied(id: AttributeId, value: &str) -> Option<Unapplied> {
         // Ascend-Data-Rate and -Xmit-Rate, Alc-SLA-Prof-Str, and ChilliSpot-Bandwidth-Max-Up and -Down.
         (ASCEND, 197 | 255) | (NOKIA, 13) | (CHILLISPOT, 4 | 5) => Some(Unapplied::Rate),
         // NAS-Filter-Rule (RFC 4849), Ascend-Data-Filter, WISPr-Redirection-URL, and ChilliSpot's volumes.
-        (0, 92) | (ASCEND, 242) | (vendor::WISPR, 4) | (CHILLISPOT, 1..=3) => Some(Unapplied::Restriction),
+        (0, 92) | (ASCEND, 242) | (vendor::WISPR, 4) | (CHILLISPOT, 1..=3) => {
+            Some(Unapplied::Restriction)
+        }
         _ => None,
     }
 }

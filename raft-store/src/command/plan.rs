@@ -70,7 +70,10 @@ impl Field<Option<proto::PoolOptions>> for PoolOptions {
             extra_ranges: Field::read(message.extra_ranges, "pool_options.extra_ranges")?,
             first_packet,
             is_beside: message.beside,
-            is_unlimited: model::DownAndUp { down: message.unlimited_down, up: message.unlimited_up },
+            is_unlimited: model::DownAndUp {
+                down: message.unlimited_down,
+                up: message.unlimited_up,
+            },
             line_share: Field::read(message.line_share, "pool_options.line_share")?,
             order: Field::read(message.order, "pool_options.order")?,
             has_pppoe: Field::read(message.pppoe, "pool_options.pppoe")?,

@@ -339,7 +339,8 @@ impl State {
         if lost.is_empty() || self.level < crate::command::LEVEL_SAFE_DEFAULTS {
             return;
         }
-        let sessions = Vec::from_iter(self.sessions().filter(|session| session.pool == new.name).cloned());
+        let sessions =
+            Vec::from_iter(self.sessions().filter(|session| session.pool == new.name).cloned());
         for session in sessions {
             self.change(&session, effects, |changed| {
                 let former = &mut changed.marks.former_dns;

@@ -196,20 +196,32 @@ impl State {
         let is_restricted =
             records.any(|one| one.is_restricted || (one.is_suspended && outlasts_suspension));
         let has_restricted_pools = self.has_restricted_pools(session, customer);
-        Some(Sources { session, customer, is_restricted, has_restricted_pools, pool, plans: &self.plans })
+        Some(Sources {
+            session,
+            customer,
+            is_restricted,
+            has_restricted_pools,
+            pool,
+            plans: &self.plans,
+        })
     }
 
     /// Returns whether the plan from RADIUS, or else the customer's, gives addresses only in the walled garden.
     fn has_restricted_pools(&self, session: &Session, customer: Option<&Subscriber>) -> bool {
         let (from_radius, _) = session.radius_plan();
-        let plan = from_radius.and_then(|name| self.plans.get(name)).or_else(|| self.named_plan(None, customer));
+        let plan = from_radius
+            .and_then(|name| self.plans.get(name))
+            .or_else(|| self.named_plan(None, customer));
         self.plans.known.is_some() && plan.is_some_and(|plan| self.are_all_restricted(&plan.pools))
     }
 
     /// Returns whether a plan with these pools has any, and all of them are in the walled garden.
     #[must_use]
     pub fn are_all_restricted(&self, pools: &[String]) -> bool {
-        !pools.is_empty() && pools.iter().all(|name| self.pool(name).is_some_and(|pool| pool.options.is_restricted))
+        !pools.is_empty()
+            && pools
+                .iter()
+                .all(|name| self.pool(name).is_some_and(|pool| pool.options.is_restricted))
     }
 
     /// Computes a session's effective terms from its inputs.

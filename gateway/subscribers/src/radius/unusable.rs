@@ -8,7 +8,8 @@ use ::radius::{AttributeId, BadValue, Problem, attr};
 use config::OnUnusable;
 use context::settings::running;
 use model::{
-    Direction, GroupService, LoginResult, PoolSelection, Service, Terms, UnusableKind, UnusableValue, unquoted,
+    Direction, GroupService, LoginResult, PoolSelection, Service, Terms, UnusableKind,
+    UnusableValue, unquoted,
 };
 use raft_store::State;
 
@@ -36,7 +37,9 @@ fn lacking(problem: &Problem, terms: &Terms) -> Option<UnusableValue> {
         return match purpose {
             ::radius::Unapplied::Rate if has_rates => None,
             ::radius::Unapplied::Rate => Some(UnusableValue::new(UnusableKind::Rate, &name)),
-            ::radius::Unapplied::Restriction => Some(UnusableValue::new(UnusableKind::Other, &name)),
+            ::radius::Unapplied::Restriction => {
+                Some(UnusableValue::new(UnusableKind::Other, &name))
+            }
         };
     }
     let kind = match why {
@@ -161,7 +164,8 @@ pub(super) fn handle(
         let Some(value) = lacking(problem, terms) else { return true };
         let is_explained = plans.explains(&value.value);
         // The former release knows neither unknown filters nor these attributes as unusable.
-        let is_new_kind = problem.why == BadValue::NoAlias || ::radius::unapplied(problem.attribute, &problem.value).is_some();
+        let is_new_kind = problem.why == BadValue::NoAlias
+            || ::radius::unapplied(problem.attribute, &problem.value).is_some();
         if !is_explained && (is_checked || !is_new_kind) {
             unexplained.push((value.kind, describe(problem)));
         }
@@ -217,11 +221,16 @@ mod tests {
         let rows = [
             (attr::CISCO_AVPAIR, "ip:outacl=BLOCK", Some((UnusableKind::Other, "ip:outacl=BLOCK"))),
             (attr::CISCO_AVPAIR, "ip:dns-servers=192.0.2.53", None),
-            (AttributeId { vendor: 0, number: 92 }, "deny in ip", Some((UnusableKind::Other, "Attr-92"))),
+            (
+                AttributeId { vendor: 0, number: 92 },
+                "deny in ip",
+                Some((UnusableKind::Other, "Attr-92")),
+            ),
             (ascend_rate, "0x00989680", Some((UnusableKind::Rate, "Attr-26.529.255"))),
         ];
         for (attribute, value, want) in rows {
-            let problem = Problem { attribute, value: format!("{value:?}"), why: BadValue::NoEffect };
+            let problem =
+                Problem { attribute, value: format!("{value:?}"), why: BadValue::NoEffect };
             let want = want.map(|(kind, name)| UnusableValue::new(kind, name));
             assert_eq!(lacking(&problem, &Terms::default()), want);
         }

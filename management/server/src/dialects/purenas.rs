@@ -280,11 +280,14 @@ async fn purenas_unshape(
     let state = api.read(api::ReadLevel::Linearizable).await.ok();
     let session = state.as_ref().and_then(|state| {
         let session = state.session_by_address(ip)?;
-        state.named_plan(session.authorisation.as_deref(), state.customer_of(session)).map(|_| session.id)
+        state
+            .named_plan(session.authorisation.as_deref(), state.customer_of(session))
+            .map(|_| session.id)
     });
     // PureNAS has no plans. For a subscriber who has one, no shaping of its own means the plan's rates.
     if let Some(id) = session {
-        let done = crate::operations::subscribers::reset_subscriber_rate(caller, api, PathArg(id)).await;
+        let done =
+            crate::operations::subscribers::reset_subscriber_rate(caller, api, PathArg(id)).await;
         return output(done, &format!("UNSHAPED: {ip}"));
     }
     let request = RateRequest { rate_down: 0, rate_up: 0 };

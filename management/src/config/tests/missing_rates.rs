@@ -35,7 +35,9 @@ fn a_new_pool_beside_one_with_a_rate_needs_a_rate_or_a_plan() {
     });
     tree["pools"]["more"] = pool.clone();
     assert_eq!(refused(&state, &tree), ["pools.more.rate_down"]);
-    for (key, value) in [("rate_down", json!("unlimited")), ("plan", json!("gold")), ("restricted", json!(true))] {
+    for (key, value) in
+        [("rate_down", json!("unlimited")), ("plan", json!("gold")), ("restricted", json!(true))]
+    {
         tree["pools"]["more"] = pool.clone();
         tree["pools"]["more"][key] = value;
         assert_eq!(refused(&state, &tree), [""; 0], "{key}");

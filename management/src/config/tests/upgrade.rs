@@ -93,8 +93,9 @@ fn accounts_and_lines_with_several_sessions_keep_their_number() {
         "authentication": {"servers": {"a": {"address": "192.0.2.10", "secret": "shared with it"}}},
     }}));
     for name in ["ann", "bob"] {
-        let (username, password) = (name.to_owned(), model::Secret::new("secret"));
-        let customer = model::Subscriber { username, password, ..Default::default() };
+        let password = model::Secret::new("secret");
+        let customer =
+            model::Subscriber { username: name.to_owned(), password, ..Default::default() };
         run(&mut state, Command::PutSubscriber(customer));
     }
     for (n, name) in [(1, "ann"), (2, "ann"), (3, "bob"), (4, "remote"), (5, "remote")] {

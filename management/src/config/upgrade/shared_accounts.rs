@@ -2,7 +2,7 @@
 
 use crate::subscribers::customers::empty_record;
 use api::types::Configuration;
-use api::types::config::{DhcpLogin, LoginOrder};
+use api::types::config::LoginOrder;
 use context::settings::users;
 use model::{Session, SessionKind, Subscriber};
 use raft_store::State;
@@ -50,9 +50,7 @@ pub(super) fn customers(config: &Configuration, state: &State) -> Vec<Subscriber
 
 /// Returns the highest number of leases on one line, if lines log in by circuit ID and one of them has several.
 pub(super) fn leases_per_circuit(config: &Configuration, state: &State) -> Option<u16> {
-    if config.radius.dhcp != DhcpLogin::CircuitId
-        || config.radius.formats.dhcp_username.contains("{mac")
-    {
+    if !config.radius.is_line_the_account() {
         return None;
     }
     let mut counts = BTreeMap::<_, u16>::new();

@@ -50,7 +50,10 @@ pub struct ImportPlan {
 
 /// Whether a plan, or each of its pools, puts its customers in the walled garden.
 fn restricts(state: &State, plan: &str) -> bool {
-    state.plans().get(plan).is_some_and(|plan| plan.is_restricted || state.are_all_restricted(&plan.pools))
+    state
+        .plans()
+        .get(plan)
+        .is_some_and(|plan| plan.is_restricted || state.are_all_restricted(&plan.pools))
 }
 
 /// Returns whether a row would let a new customer in with an empty cell for its plan, and with no rates.
@@ -150,7 +153,8 @@ impl ImportPlan {
         };
 
         // Beside rows with plans, an empty cell is a gap in the list. It matters where the pool sets no limit.
-        let has_plans = rows.iter().any(|row| row.request.plan.as_ref().is_some_and(|name| !name.is_empty()));
+        let has_plans =
+            rows.iter().any(|row| row.request.plan.as_ref().is_some_and(|name| !name.is_empty()));
         let open_pool = if has_plans { crate::config::pool_without_rate(state) } else { None };
 
         let total = rows.len();
@@ -159,7 +163,9 @@ impl ImportPlan {
                 on_progress(done, total);
             }
             let line = row.line;
-            if let Some(pool) = open_pool && lacks_plan(state, &row) {
+            if let Some(pool) = open_pool
+                && lacks_plan(state, &row)
+            {
                 let why = format!(
                     "is empty, and pool {pool} has no rate: name a plan, or give the pool a rate, a plan or `unlimited`"
                 );

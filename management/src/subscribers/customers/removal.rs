@@ -3,27 +3,22 @@
 use api::ApiError;
 use api::types::config::DhcpLogin;
 use context::settings::running;
-use model::{MacAddr, ReservationKey, Subscriber};
+use model::{Attachment, DhcpClient, MacAddr, Subscriber};
 use raft_store::State;
-use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 fn sets_a_limit(record: &Subscriber) -> bool {
     record.is_suspended || record.is_restricted || record.rate.is_some() || !record.plan.is_empty()
 }
 
-/// Returns the addresses that are reserved for MAC addresses, unless RADIUS decides who gets a lease.
-fn admitting_reservations(state: &State) -> BTreeMap<MacAddr, Ipv4Addr> {
-    let mut all = BTreeMap::new();
+/// Returns the address that is reserved for a MAC address, unless RADIUS decides who gets a lease.
+fn admitting_reservation(state: &State, mac: MacAddr) -> Option<Ipv4Addr> {
     if running(state).config.radius.dhcp != DhcpLogin::Open {
-        return all;
+        return None;
     }
-    for (address, reservation) in state.pools().flat_map(|pool| &pool.reservations) {
-        if let ReservationKey::Mac(mac) = reservation.client {
-            all.insert(mac, *address);
-        }
-    }
-    all
+    let attachment = Attachment { mac, ..Attachment::UNKNOWN };
+    let client = DhcpClient { attachment, client_id: &[], relay_info: &[] };
+    state.groups().find_map(|group| state.reservation_of(group.id, None, &client))
 }
 
 /// Returns the address of a host's lease, if a reservation of any kind has given it.
@@ -37,7 +32,6 @@ fn reserved_lease(state: &State, mac: MacAddr) -> Option<Ipv4Addr> {
 
 /// Refuses the removal if a static subscriber or a reservation admits the host of one of these customers.
 pub(super) fn check(state: &State, names: &[String]) -> Result<(), ApiError> {
-    let mut reservations = None;
     for name in names.iter().filter(|name| state.subscriber(name).is_some_and(sets_a_limit)) {
         if let Ok(address) = name.parse()
             && state.static_by_address(address).is_some_and(|host| !host.is_first_packet_login())
@@ -47,9 +41,8 @@ pub(super) fn check(state: &State, names: &[String]) -> Result<(), ApiError> {
             )));
         }
         let Ok(mac) = name.parse() else { continue };
-        let reservations = reservations.get_or_insert_with(|| admitting_reservations(state));
         if let Some(address) =
-            reservations.get(&mac).copied().or_else(|| reserved_lease(state, mac))
+            admitting_reservation(state, mac).or_else(|| reserved_lease(state, mac))
         {
             return Err(ApiError::conflict(format!(
                 "{name} has a reservation, which would admit it without its customer's limits: first delete the reservation of {address}"

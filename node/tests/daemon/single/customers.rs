@@ -140,7 +140,11 @@ async fn an_import_names_who_is_let_in_and_suspended() {
     let client = site.client().await;
     let first = "user,password,state,plan\nann,x,suspended,\nbob,x,suspended,\ncid,x,,gold\n02 00 00 00 ab 04,,,\n020000-00ab02,,,\n";
     site.add_plans(&["gold"]).await;
-    assert_eq!(import_errors(&client, first.as_bytes()).await, ["line 5, plan"], "the hosts have no plan");
+    assert_eq!(
+        import_errors(&client, first.as_bytes()).await,
+        ["line 5, plan"],
+        "the hosts have no plan"
+    );
     site.allow_unlimited().await;
     let report = import(&client, first.as_bytes(), false).await.unwrap();
     assert_eq!(report.let_in.first, ["cid", "02:00:00:00:ab:04", "02:00:00:00:ab:02"]);

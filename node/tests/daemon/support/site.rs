@@ -105,14 +105,19 @@ impl Site {
     /// Declares that the pools' subscribers are meant to have no download limit.
     pub(crate) async fn allow_unlimited(&self) {
         let unlimited = Value::from("unlimited");
-        self.set(&[("pools.pppoe.rate_down", unlimited.clone()), ("pools.dhcp.rate_down", unlimited)]).await;
+        self.set(&[
+            ("pools.pppoe.rate_down", unlimited.clone()),
+            ("pools.dhcp.rate_down", unlimited),
+        ])
+        .await;
     }
 
     /// Commits plans with these names, which grant nothing.
     pub(crate) async fn add_plans(&self, names: &[&str]) {
         let mut changes = Vec::new();
         for name in names {
-            changes.push(SetRequest { path: format!("plans.{name}"), value: serde_json::json!({}) });
+            changes
+                .push(SetRequest { path: format!("plans.{name}"), value: serde_json::json!({}) });
         }
         let request = api::types::config::ApplyRequest { changes, comment: String::new() };
         self.client().await.config_apply(&request).await.unwrap();

@@ -194,7 +194,10 @@ fn a_session_remembers_the_dns_servers_that_its_pool_loses() {
         c.done(Command::PutPool(model::Pool { dns, ..old.clone() }));
     }
     c.state = State::from_sections(c.state.sections()).unwrap();
-    assert_eq!(c.state.session(session.id).unwrap().marks.former_dns, [old.dns, vec![first]].concat());
+    assert_eq!(
+        c.state.session(session.id).unwrap().marks.former_dns,
+        [old.dns, vec![first]].concat()
+    );
 }
 
 #[test]

@@ -12,7 +12,7 @@
 use super::LeaseView;
 use crate::access::events::EventCounters;
 use crate::access::policing::Limit;
-use config::{DhcpLogin, LeaseLimits, RadiusConfig};
+use config::{LeaseLimits, RadiusConfig};
 use dhcp::wire::{Message, MessageType, code};
 use dhcp::{Action, COMMIT_WAIT_MAX, Commit, Leases as _};
 use model::{
@@ -75,11 +75,10 @@ impl LeaseLimiter {
         radius: &RadiusConfig,
         counters: Arc<EventCounters>,
     ) -> Self {
-        let names_host = radius.formats.dhcp_username.contains("{mac");
         Self {
             group,
             limits,
-            is_line_the_account: radius.dhcp == DhcpLogin::CircuitId && !names_host,
+            is_line_the_account: radius.is_line_the_account(),
             proposed: BTreeMap::new(),
             next_expiry: Tick::ZERO,
             circuits: None,

@@ -141,7 +141,12 @@ fn subnet_change(
 }
 
 /// Returns a new pool, which inherits from the group's default pools as with `bngctl pool add`.
-fn new_pool(state: &raft_store::State, group: String, network: Ipv4Net, request: &DhcpSubnetRequest) -> Result<PoolConfig, ApiError> {
+fn new_pool(
+    state: &raft_store::State,
+    group: String,
+    network: Ipv4Net,
+    request: &DhcpSubnetRequest,
+) -> Result<PoolConfig, ApiError> {
     let range = model::Ipv4Range { first: request.pool_start, last: request.pool_end };
     let layout = PoolLayout { range, prefix_len: network.prefix_len(), gateway: request.gateway };
     let mut new = NewPool::new(group, PoolServices::Dhcp, layout);

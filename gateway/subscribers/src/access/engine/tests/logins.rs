@@ -489,13 +489,9 @@ fn an_unusable_value_restricts_and_is_asked_about_again_unless_the_operator_has_
             let named =
                 Vec::from_iter(session.effective.unusable.iter().map(|one| one.value.clone()));
             let lasts_s = session.ends_at().map(|end| end.as_secs() - session.started_at.as_secs());
-(session.effective.restriction, lasts_s, named)
+            (session.effective.restriction, lasts_s, named)
         };
-        assert_eq!(
-            outcome(&[], &[]),
-            (Some(Unusable), Some(300), vec![name.to_owned()]),
-            "{text}"
-        );
+        assert_eq!(outcome(&[], &[]), (Some(Unusable), Some(300), vec![name.to_owned()]), "{text}");
         assert_eq!(outcome(&[name], &[]), (None, None, vec![]), "{text}");
         assert_eq!(outcome(&[], &[name]), (Some(Filter), None, vec![]), "{text}");
     }
