@@ -18,6 +18,16 @@ pub enum UnusableKind {
     Rate,
     /// A service that does not become active, or the name of a limiting attribute that Tandem does not apply.
     Other,
+    /// The name of a shared limit.
+    Limit,
+}
+
+impl UnusableKind {
+    /// Whether a session can do without it, as long as it has finite rates from elsewhere.
+    #[must_use]
+    pub const fn only_limits_rate(self) -> bool {
+        matches!(self, Self::Rate | Self::Limit)
+    }
 }
 
 /// A value from RADIUS that Tandem cannot honour.
@@ -44,6 +54,7 @@ impl fmt::Display for UnusableValue {
             UnusableKind::Plan => write!(f, "the unknown plan {value:?}"),
             UnusableKind::Filter => write!(f, "the unknown filter {value:?}"),
             UnusableKind::Pool => write!(f, "the unknown or unsuitable pool {value:?}"),
+            UnusableKind::Limit => write!(f, "the unknown shared limit {value:?}"),
             UnusableKind::Rate => write!(f, "no usable rate in {value:?}"),
             UnusableKind::Other => write!(f, "{value:?}, which Tandem cannot apply"),
         }

@@ -25,6 +25,8 @@ struct Session {
     plan: Option<Plan>,
     /// Whether the plan that RADIUS has named last does not exist.
     has_unknown_plan: bool,
+    /// Whether the last answer has left a direction to a shared limit that did not exist then.
+    lacks_limit: bool,
     /// Whether a CoA has deactivated the plan, and nothing has named another since.
     is_deactivated: bool,
     /// Whether a renewal asks the server again.
@@ -237,6 +239,7 @@ impl Manual {
         }
         self.sessions += 1;
         let asks_again = self.asks_again(i);
+        let lacks_limit = self.lacks_limit(i);
         let subscriber = &mut self.subscribers[i];
         let Subscriber { reply, is_rejected, .. } = *subscriber;
         subscriber.lease = None;
@@ -251,11 +254,18 @@ impl Manual {
             plan: reply.plan,
             has_unknown_plan: reply.has(Mistake::UnknownPlan),
             asks_again,
+            lacks_limit,
             filters: Filters::of(reply),
             limit: reply.limit,
             ..Session::default()
         });
         self.route(Some(i));
+    }
+
+    /// Returns whether the server's present answer names an unknown shared limit, and not both rates.
+    fn lacks_limit(&self, i: usize) -> bool {
+        let reply = self.subscribers[i].reply;
+        reply.limit.is_some_and(|named| !self.limits.knows(named)) && reply.rates.contains(&None)
     }
 
     /// Returns whether the server's present answer lasts only until the next renewal. One that restricts the session
@@ -281,12 +291,13 @@ impl Manual {
 
         reply.has_timeout
             || has_unknown_name
-            || (would_be_unlimited && (lacks_parameter || is_mistaken(Mistake::BadRate)))
+            || (would_be_unlimited && (lacks_parameter || is_mistaken(Mistake::BadRate) || self.lacks_limit(i)))
     }
 
     /// The server's new answer applies. It ends what a CoA or an operator has set, as far as it differs from the last.
     fn renew(&mut self, i: usize) {
         let asks_again = self.asks_again(i);
+        let lacks_limit = self.lacks_limit(i);
         let Subscriber { session: Some(session), reply, is_rejected, .. } =
             &mut self.subscribers[i]
         else {
@@ -314,6 +325,7 @@ impl Manual {
         }
         session.filters.on_reply(session.reply, *reply);
         session.asks_again = asks_again;
+        session.lacks_limit = lacks_limit;
         (session.reply, session.is_rejected) = (*reply, *is_rejected);
     }
 
@@ -419,7 +431,7 @@ impl Manual {
             || session.reply.has(Mistake::UnknownPool)
             || (session.reply.has(Mistake::BadRate) && is_unlimited);
         let is_unusable =
-            (has_mistake && !self.ignores_mistakes) || (plan.is_some() && is_unlimited);
+            (has_mistake && !self.ignores_mistakes) || ((plan.is_some() || session.lacks_limit) && is_unlimited);
         let has_no_service = session.is_deactivated && plan.is_none() && granted.contains(&None);
         let restrictions = [
             (session.is_rejected, "reject"),

@@ -53,7 +53,12 @@ impl Sources<'_> {
         }
         for one in session.accepted().iter().flat_map(|accepted| &accepted.unusable_values) {
             // A CoA or an operator may have set the rates since.
-            if one.kind != UnusableKind::Rate || terms.has_fallback_rate() {
+            let is_lacking = match one.kind {
+                UnusableKind::Rate => terms.has_fallback_rate(),
+                UnusableKind::Limit => DIRECTIONS.into_iter().any(|direction| terms.lacks_rate(direction)),
+                UnusableKind::Plan | UnusableKind::Filter | UnusableKind::Pool | UnusableKind::Other => true,
+            };
+            if is_lacking {
                 all.push(one.clone());
             }
         }
@@ -93,7 +98,7 @@ impl Sources<'_> {
         // An unusable rate does not restrict a session that has finite rates from elsewhere.
         let lacks_rate = DIRECTIONS.into_iter().any(|direction| terms.lacks_rate(direction));
         let has_unusable =
-            terms.unusable.iter().any(|one| one.kind != UnusableKind::Rate || lacks_rate);
+            terms.unusable.iter().any(|one| !one.kind.only_limits_rate() || lacks_rate);
 
         if result == Some(LoginResult::Rejected) {
             Some(Restriction::Reject)

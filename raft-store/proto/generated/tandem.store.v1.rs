@@ -418,6 +418,7 @@ pub enum UnusableKind {
     Pool = 3,
     Rate = 4,
     Other = 5,
+    Limit = 6,
 }
 impl UnusableKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -432,6 +433,7 @@ impl UnusableKind {
             Self::Pool => "UNUSABLE_KIND_POOL",
             Self::Rate => "UNUSABLE_KIND_RATE",
             Self::Other => "UNUSABLE_KIND_OTHER",
+            Self::Limit => "UNUSABLE_KIND_LIMIT",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -443,6 +445,7 @@ impl UnusableKind {
             "UNUSABLE_KIND_POOL" => Some(Self::Pool),
             "UNUSABLE_KIND_RATE" => Some(Self::Rate),
             "UNUSABLE_KIND_OTHER" => Some(Self::Other),
+            "UNUSABLE_KIND_LIMIT" => Some(Self::Limit),
             _ => None,
         }
     }

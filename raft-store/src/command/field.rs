@@ -227,7 +227,7 @@ enumeration! {
     TunnelEnd { Drain, Close }
     LoginResult { Accepted, Rejected, Unanswered, Unusable }
     Restriction { Reject, Customer, Filter, Plan, Pool, Quota, Unusable, NoService }
-    UnusableKind { Plan, Filter, Pool, Rate, Other }
+    UnusableKind { Plan, Filter, Pool, Rate, Other, Limit }
 }
 
 impl<T: Field<W>, W> Field<Option<W>> for Option<T> {

@@ -47,6 +47,7 @@ fn lacking(problem: &Problem, terms: &Terms) -> Option<UnusableValue> {
         BadValue::NoAlias => UnusableKind::Filter,
         BadValue::Syntax(_) if *attribute == attr::FILTER_ID => UnusableKind::Filter,
         BadValue::NoPool => UnusableKind::Pool,
+        BadValue::NoLimit => UnusableKind::Limit,
         BadValue::Inactive | BadValue::Parameter(_) => UnusableKind::Other,
         BadValue::MissingParameter(_) => {
             let service = Service { text: value, ..Service::default() };
@@ -68,13 +69,12 @@ fn lacking(problem: &Problem, terms: &Terms) -> Option<UnusableValue> {
         | BadValue::Syntax(_)
         | BadValue::Prefix(_)
         | BadValue::Range { .. }
-        | BadValue::NoLimit
         | BadValue::Unroutable
         | BadValue::Priority
         | BadValue::OtherPlan
         | BadValue::NoEffect => return None,
     };
-    if kind == UnusableKind::Rate && has_rates {
+    if kind.only_limits_rate() && has_rates {
         return None;
     }
     Some(UnusableValue { kind, value })
@@ -163,8 +163,8 @@ pub(super) fn handle(
     problems.retain(|problem| {
         let Some(value) = lacking(problem, terms) else { return true };
         let is_explained = plans.explains(&value.value);
-        // The former release knows neither unknown filters nor these attributes as unusable.
-        let is_new_kind = problem.why == BadValue::NoAlias
+        // The former release counts neither unknown filters and limits nor these attributes as unusable.
+        let is_new_kind = matches!(problem.why, BadValue::NoAlias | BadValue::NoLimit)
             || ::radius::unapplied(problem.attribute, &problem.value).is_some();
         if !is_explained && (is_checked || !is_new_kind) {
             unexplained.push((value.kind, describe(problem)));
@@ -177,7 +177,7 @@ pub(super) fn handle(
     // The values that restrict the session come first, so that the limit never drops them for harmless ones.
     terms.unusable_values.sort_by_key(|one| {
         let is_ignored = plans.known.as_ref().is_some_and(|known| known.lists(&one.value));
-        (is_ignored, one.kind == UnusableKind::Rate)
+        (is_ignored, one.kind.only_limits_rate())
     });
     terms.unusable_values.truncate(VALUES_MAX);
     terms.unusable = unexplained.iter().take(VALUES_MAX).map(|(_, text)| text.clone()).collect();
@@ -188,7 +188,7 @@ pub(super) fn handle(
         Some(OnUnusable::Ignore) | None => return Ok(()),
         Some(OnUnusable::Restrict) => {}
     }
-    let has_only_rates = unexplained.iter().all(|(kind, _)| *kind == UnusableKind::Rate);
+    let has_only_rates = unexplained.iter().all(|(kind, _)| kind.only_limits_rate());
     if is_checked && has_only_rates && !may_lack_rate(grant, login, state) {
         return Ok(());
     }
