@@ -188,7 +188,7 @@ pub struct LocalUser {
 
 impl LocalUser {
     /// The columns of an export, which an import reads again.
-    pub const EXPORT_TITLES: [&str; 15] = [
+    pub const EXPORT_TITLES: [&str; 16] = [
         "username",
         "password",
         "rate_down",
@@ -204,10 +204,11 @@ impl LocalUser {
         "routes",
         "email",
         "street_address",
+        "max_sessions",
     ];
 
     /// Returns the cells for [`Self::EXPORT_TITLES`]. The password is empty.
-    pub fn export_row(&self, format_rate: impl Fn(u64) -> String) -> [String; 15] {
+    pub fn export_row(&self, format_rate: impl Fn(u64) -> String) -> [String; 16] {
         [
             self.username.clone(),
             String::new(),
@@ -224,6 +225,7 @@ impl LocalUser {
             self.routes.join(", "),
             self.email.clone(),
             self.street_address.clone(),
+            self.max_sessions.map(|count| count.to_string()).unwrap_or_default(),
         ]
     }
 }

@@ -87,9 +87,7 @@ pub(super) async fn show(user: User, Path(name): Path<String>) -> Result<Respons
 
 /// Returns the form's fields, with a customer's values.
 fn field_values(customer: &LocalUser) -> Vec<(&'static str, String)> {
-    let exported = LocalUser::EXPORT_TITLES.into_iter().zip(customer.export_row(rate_input));
-    let max_sessions = customer.max_sessions.map(|count| count.to_string()).unwrap_or_default();
-    exported.chain([("max_sessions", max_sessions)]).collect()
+    LocalUser::EXPORT_TITLES.into_iter().zip(customer.export_row(rate_input)).collect()
 }
 
 /// Returns the name of the hidden field with the value that a field was shown with.

@@ -397,6 +397,11 @@ impl Draft {
             }
             Field::FullName => join(&mut request.full_name, " ", text),
             Field::Phone => request.phone = Some(text.to_owned()),
+            Field::MaxSessions if is_blank(text) => {}
+            Field::MaxSessions => {
+                let count = text.parse().map_err(|_| CellError::Other("is not a number of sessions"))?;
+                request.max_sessions = Some(count);
+            }
             Field::Email => request.email = Some(text.to_owned()),
             Field::StreetAddress => join(&mut request.street_address, ", ", text),
             Field::Note => join(&mut request.note, ", ", text),

@@ -71,6 +71,7 @@ fields! {
         "streetaddress installationaddress installaddress street street1 address1 addressline1 postaladdress direccion endereco alamat адрес adresse \
          anschrift strasse indirizzo adres diachi \
          street2 address2 addressline2 housenumber hausnummer zip zipcode postcode plz codepostal city town ciudad cidade kota город ville ort stadt"
+    MaxSessions "max_sessions" "Simultaneous sessions" "maxsessions"
     RateDown "rate_down" "Download rate"
         "ratedown down download downstream downloadrate downloadspeed speeddownload downloadmax maxdown \
          maxdownload wisprbandwidthmaxdown pppddownstreamspeedlimit downrate bajada descarga velocidadbajada \

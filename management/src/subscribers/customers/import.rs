@@ -105,6 +105,7 @@ fn differences(state: &State, old: &Subscriber, new: &Subscriber) -> String {
         ("email", old.email != new.email),
         ("street address", old.street_address != new.street_address),
         ("note", old.note != new.note),
+        ("max sessions", old.max_sessions != new.max_sessions),
     ];
     let differing = fields.into_iter().filter_map(|(name, differs)| differs.then_some(name));
     differing.collect::<Vec<_>>().join(", ")

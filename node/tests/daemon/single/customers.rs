@@ -225,6 +225,8 @@ async fn an_imported_plan_matches_in_any_spelling_and_one_for_debtors_must_restr
     assert_eq!(import_errors(&client, b"user,password,plan\na,x,ISOLIR\n").await, ["line 2, plan"]);
     let file = "user,password,plan\na,x,Morosos\nb,x,BA\u{301}SICO\u{a0}10\n";
     assert_eq!(import(&client, file.as_bytes(), false).await.unwrap().unknown_plans.count, 0);
+    import(&client, b"user,max_sessions\nb,3\n", false).await.unwrap();
+    assert_eq!(client.local_user("b").await.unwrap().data.max_sessions, Some(3));
     assert_eq!(import(&client, b"user,plan\nb,\n", false).await.unwrap().unchanged, 1);
     assert_eq!(client.local_user("b").await.unwrap().data.plan, "Básico 10");
 }
