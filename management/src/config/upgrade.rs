@@ -62,7 +62,7 @@ fn sessions(state: &State) -> impl Iterator<Item = &Session> {
 }
 
 /// Returns whether a session is that of a DHCP client without a customer record or a reservation.
-fn is_stranger(session: &Session, state: &State) -> bool {
+pub(super) fn is_stranger(session: &Session, state: &State) -> bool {
     matches!(session.kind, SessionKind::Dhcp(_))
         && state.subscriber_by_login(&session.username).is_none()
         && state

@@ -81,6 +81,8 @@ fn what_running_sessions_need_is_kept_and_listed_until_the_operator_changes_it()
     let mut tree = running_tree(&state).unwrap();
     delete(&mut tree, &["dhcp"]).unwrap();
     delete(&mut tree, &["radius"]).unwrap();
+    let warnings = crate::config::affected::new_warnings(&state, &compiled(&tree, &state).unwrap());
+    assert!(warnings.iter().any(|warning| warning.path == "dhcp.customers_only"), "{warnings:?}");
     commit_whole(&mut state, &tree);
     assert_eq!(problem(&state, state.time()), None);
     assert_eq!(state.session(paying).unwrap().effective.restriction, Some(Restriction::Unusable));
