@@ -138,7 +138,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ("lease end", "10.64.0.2"),
     ("pool list", ""),
     ("pool show", "res"),
-    ("pool add", "homes 100.70.0.0/22 --on-request"),
+    ("pool add", "homes 100.70.0.0/22 --on-request --down 50M --up 10M"),
     ("pool delete", "homes"),
     ("nat list", ""),
     ("nat lookup", "203.0.113.0"),

@@ -86,7 +86,7 @@ async fn libreqos_devices_become_customers_with_their_guarantees() {
         3,Água Fria,,2.125,1,50,10,\n4,Água Fria,00:00:00:00:00:00,2.125,1,50,10,\n";
     let (network, devices) =
         (site.file("network.json", network), site.file("devices.csv", devices));
-    site.ok(&["plan", "set", "gold", "--down", "100M"]);
+    site.ok(&["plan", "set", "gold", "--down", "100M", "--up", "20M"]);
     site.ok(&["subscriber", "import", &site.file("old.csv", "mac,plan\n02:00:00:00:07:02,gold\n")]);
     let early = site.ok(&["subscriber", "import", &devices, "--dry-run"]);
     assert!(early.contains("`bngctl config import` has yet to add"), "{early}");

@@ -37,7 +37,7 @@ rate  50M down, unlimited up";
     assert_table(added.split_once("\n\n").unwrap().0, &[], want);
     assert_eq!(configured(&site, "pools.homes.pppoe"), true);
 
-    site.ok(&words("plan set gold --down 100M"));
+    site.ok(&words("plan set gold --down 100M --up 20M"));
     site.ok(&words(
         "pool add shared 100.71.0.10-100.71.0.200 --service PPPoE --dns 192.0.2.9 --nat 203.0.113.0/26 --plan gold --on-request",
     ));
@@ -98,15 +98,15 @@ async fn a_pool_for_both_services_shows_its_rank_for_each() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plan_whose_name_differs_only_in_case_gets_a_warning() {
     let site = Site::start().await;
-    site.ok(&words("plan set gold --down 100M"));
-    let added = site.bash("bngctl plan set Gold --down 50M 2>&1", &[]);
+    site.ok(&words("plan set gold --down 100M --up 20M"));
+    let added = site.bash("bngctl plan set Gold --down 50M --up 5M 2>&1", &[]);
     assert!(added.contains("and Gold are two plans"), "{added}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plan_is_deleted_only_when_no_customer_has_it() {
     let site = Site::start().await;
-    site.ok(&words("plan set gold --down 100M"));
+    site.ok(&words("plan set gold --down 100M --up 20M"));
     site.ok(&words("subscriber set u1 --plan gold"));
     assert_refused(
         &site,
@@ -127,7 +127,7 @@ async fn a_radius_server_is_added_and_removed_in_one_commit_each() {
     let sockets = [(); 3].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap());
     let [first, accounting, second] = sockets.each_ref().map(|socket| socket.local_addr().unwrap());
     // The history is empty until the first commit.
-    site.ok(&words("plan set gold --down 100M"));
+    site.ok(&words("plan set gold --down 100M --up 20M"));
     let versions = || site.ok(&words("config history")).lines().count();
     let before = versions();
     let add = format!("radius add {first} --accounting-port {}", accounting.port());
