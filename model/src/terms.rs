@@ -193,6 +193,14 @@ impl<'a> Sources<'a> {
             upload_plan.is_some() || matches!(plan, Some((_, Source::Coa | Source::Radius)));
         let customer = if radius_names_plan { None } else { customer };
 
+        // The pool's plan stands in for a rate that the pool lacks. A plan of only filters or a quota would otherwise lift
+        // the limit.
+        let lacks_pool_rate = self.plans.known.is_some() && of_rate(pool.rate) == 0 && !pool.options.is_unlimited[direction];
+        let pool_plan = match &pool.options.plan {
+            Some(name) if lacks_pool_rate => self.plans.get(name),
+            Some(_) | None => None,
+        };
+
         // The strongest source comes first.
         let candidates = [
             (throttled.map(of_rate), Source::Quota),
@@ -203,6 +211,7 @@ impl<'a> Sources<'a> {
             (customer.and_then(|customer| customer.rate).map(of_rate), Source::Customer),
             (upload_plan.and_then(of_plan), Source::Plan),
             (plan.and_then(|(plan, _)| of_plan(plan)), Source::Plan),
+            (pool_plan.and_then(of_plan), Source::Pool),
         ];
         let first = candidates.into_iter().find_map(|(bps, source)| Some((bps?, source)));
         first.unwrap_or((of_rate(pool.rate), Source::Pool))

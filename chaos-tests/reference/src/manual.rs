@@ -262,6 +262,15 @@ impl Manual {
         self.route(Some(i));
     }
 
+    /// Returns the pool's rate, or else that of its plan; 0 if there is neither.
+    fn pool_rate(&self, direction: usize) -> Mbps {
+        let of_plan = self.pool_plan.and_then(|plan| self.plans[plan as usize][direction]);
+        match self.pool_rates[direction] {
+            0 => of_plan.unwrap_or(0),
+            own => own,
+        }
+    }
+
     /// Returns whether the server's present answer names an unknown shared limit, and not both rates.
     fn lacks_limit(&self, i: usize) -> bool {
         let reply = self.subscribers[i].reply;
@@ -287,7 +296,7 @@ impl Manual {
         let has_own_rates = reply.plan.is_none() && customer.rates.is_some();
         let would_be_unlimited = !has_own_rates
             && (0..2)
-                .any(|direction| lacks_rate(plan, direction) && self.pool_rates[direction] == 0);
+                .any(|direction| lacks_rate(plan, direction) && self.pool_rate(direction) == 0);
 
         reply.has_timeout
             || has_unknown_name
@@ -422,7 +431,7 @@ impl Manual {
         };
         let granted = [granted(0), granted(1)];
         let rates =
-            [0, 1].map(|direction| granted[direction].unwrap_or(self.pool_rates[direction]));
+            [0, 1].map(|direction| granted[direction].unwrap_or(self.pool_rate(direction)));
 
         // A session never has more than something explicitly grants. Every plan here expects its rates as parameters.
         let is_unlimited = rates.contains(&0);

@@ -48,13 +48,14 @@ fn pool_error(pool: &Pool, direction: Direction, before: &State, after: &State) 
         Some(old) if is_limited(old, direction, before) => {
             Some("is missing, so the pool's subscribers would lose their limit".to_owned())
         }
-        Some(_) => None,
-        None => {
+        Some(old) if !old.options.is_restricted => None,
+        // A pool that leaves the walled garden begins to give service, like a new one.
+        Some(_) | None => {
             let other = before
                 .pools()
                 .find(|other| other.group == pool.group && is_limited(other, direction, before))?;
             Some(format!(
-                "is missing, so the new pool would set no limit, unlike pool {}",
+                "is missing, so the pool would set no limit, unlike pool {}",
                 other.name
             ))
         }
@@ -97,7 +98,7 @@ pub(super) fn errors(config: &Configuration, before: &State, after: &State) -> V
                 errors.push(FieldError::new(path(&["pools", &pool.name, key]), why));
             }
         }
-        let Some(pool) = after.pools().find(|pool| lacks_own_rate(pool, direction)) else {
+        let Some(pool) = after.pools().find(|pool| lacks_rate(pool, direction, after)) else {
             continue;
         };
         for (name, plan) in &config.plans {

@@ -304,9 +304,9 @@ impl PlanConfig {
 
     /// Whether a session needs the rate of this parameter.
     fn expects(&self, direction: &ServiceParameter) -> bool {
-        // The walled garden needs no rates.
+        // The walled garden needs no rates. An additive plan is not meant to be a session's only one.
         !self.restricted
-            && (self.parameters.contains(direction)
+            && (self.additive || self.parameters.contains(direction)
                 || self.parameters.contains(&ServiceParameter::Rate))
     }
 

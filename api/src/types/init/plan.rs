@@ -143,6 +143,7 @@ fn configuration(
     match planned {
         Ok((groups, pools)) => {
             check.count("config.groups", groups.len(), 1..=GROUPS_MAX);
+            refuse_missing_rates(check, &pools);
             (groups, pools)
         }
         Err(errors) => {
@@ -150,6 +151,21 @@ fn configuration(
                 check.reject(format!("config.{}", error.path), error.message);
             }
             Default::default()
+        }
+    }
+}
+
+/// Refuses a pool that says nothing about rates, beside one of its group that has a rate or a plan.
+fn refuse_missing_rates(check: &mut Validator, pools: &[Pool]) {
+    let (limited, others): (Vec<&Pool>, Vec<&Pool>) = pools.iter().partition(|pool| pool.rate != model::Rate::default() || pool.options.plan.is_some());
+    for pool in others {
+        let options = &pool.options;
+        if options.is_restricted || options.is_unlimited.down || options.line_share.is_some() {
+            continue;
+        }
+        if let Some(other) = limited.iter().find(|other| other.group == pool.group) {
+            let why = format!("has no rate, unlike pool {}: give it rates, a plan, or `unlimited`", other.name);
+            check.reject(format!("config.pools.{}", pool.name), why);
         }
     }
 }

@@ -118,10 +118,10 @@ fn may_lack_rate(grant: &Grant, login: &LoginRequest, state: &State) -> bool {
         PoolSelection { vlan: login.attachment.vlans.outer, service_name: "", username };
     for pool in state.pools_for(scope, named, selection) {
         let pool_plan = pool.options.plan.as_ref().and_then(|name| state.plans().get(name));
-        let plan = state.named_plan(authorisation, customer).or(pool_plan);
+        let plans = [state.named_plan(authorisation, customer), pool_plan];
         for direction in [Direction::Down, Direction::Up] {
             let has_rate = grant.authorisation.answer.terms.bps(direction).is_some()
-                || plan.is_some_and(|plan| plan.bps(direction).is_some())
+                || plans.iter().flatten().any(|plan| plan.bps(direction).is_some())
                 || pool.rate.bps(direction) > 0;
             if !has_rate {
                 return true;

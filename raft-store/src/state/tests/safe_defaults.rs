@@ -218,3 +218,15 @@ fn a_plan_blocks_under_a_plan_from_radius_and_through_its_pools() {
     c.done(Command::PutSubscriber(customer("bob", "cut")));
     assert_eq!(restriction(&c, bob), Some(Restriction::Pool));
 }
+
+#[test]
+fn a_plan_without_rates_leaves_those_of_the_pools_plan() {
+    let mut c = cluster_with_gold();
+    let filtered = model::Plan { name: "kids".into(), ..model::Plan::default() };
+    c.done(put([plan("gold", 100), filtered], KnownNames::default()));
+    let session = c.up(login(1, "ann", naming("kids")));
+    let mut pool = model::Pool { rate: model::Rate::default(), ..c.state.pool(&session.pool).unwrap().clone() };
+    pool.options.plan = Some("gold".into());
+    c.done(Command::PutPool(pool));
+    assert_eq!(c.state.session(session.id).unwrap().effective.rate.down_bps, 100);
+}
