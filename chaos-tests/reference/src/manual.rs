@@ -263,7 +263,7 @@ impl Manual {
     }
 
     /// Returns the pool's rate, or else that of its plan; 0 if there is neither.
-    fn pool_rate(&self, direction: usize) -> Mbps {
+    fn pool_rate(&self, direction: usize) -> u32 {
         let of_plan = self.pool_plan.and_then(|plan| self.plans[plan as usize][direction]);
         match self.pool_rates[direction] {
             0 => of_plan.unwrap_or(0),
@@ -509,8 +509,14 @@ fn accepts_coa(change: Attributes, limits: &Limits, ignores_mistakes: bool) -> b
 
 impl Session {
     /// Applies a CoA-Request. `is_unusable` says whether an unusable value restricts the session now.
-    fn change(&mut self, change: Attributes, is_unusable: bool) {
-        let names_plan = change.plan.is_some() || change.has(Mistake::UnknownPlan);
+    fn change(&mut self, mut change: Attributes, is_unusable: bool) {
+        // An unknown plan is accepted only if it is ignored. It then replaces nothing but another unknown name.
+        let replaces_unknown_plan = change.has(Mistake::UnknownPlan) && self.has_unknown_plan;
+        let as_sent = change;
+        if replaces_unknown_plan {
+            change.rates = [0, 1].map(|direction| change.rates[direction].or(self.rates[direction]));
+        }
+        let names_plan = change.plan.is_some() || replaces_unknown_plan;
         self.limit = change.limit.or(self.limit);
         if names_plan || change.rates != [None; 2] {
             self.coa_has_minimum = Some(change.has_minimum);
@@ -524,7 +530,7 @@ impl Session {
             (self.rates[direction], self.operator_rates[direction]) =
                 (change.rates[direction], None);
         }
-        self.filters.on_coa(change);
+        self.filters.on_coa(as_sent);
         // Nothing postpones the next login of a session that waits for a better answer.
         let awaits_login = (self.is_rejected || is_unusable) && self.seconds_left.is_some();
         if change.has_timeout && !awaits_login {

@@ -23,7 +23,7 @@ const CISCO_RESTRICTIONS: [&str; 6] =
 #[must_use]
 pub fn unapplied(id: AttributeId, value: &str) -> Option<Unapplied> {
     if id == attr::CISCO_AVPAIR {
-        if value.contains("service-policy") {
+        if value.contains("service-policy") || value.contains("qos-policy") {
             return Some(Unapplied::Rate);
         }
         let restricts = CISCO_RESTRICTIONS.iter().any(|part| value.contains(part));

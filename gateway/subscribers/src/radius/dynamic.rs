@@ -68,6 +68,12 @@ pub fn command(
     } else if only_policy && limits.plan().is_some() {
         limits.upload_plan = session.upload_plan().map(str::to_owned);
     }
+    keep_rates_under_mapped_name(session, &mut limits, state);
+    // A running session cannot change its pool, but the operator may have declared the pool's name a block.
+    if let Some(name) = limits.pool.take_if(|name| state.plans().known.is_some() && state.plans().restricts(name)) {
+        limits.filter_groups.push(model::FilterGroup { attribute: attr::FRAMED_POOL.to_string(), names: vec![name.clone()] });
+        limits.filters.push(name);
+    }
     if let Err(cause) = check(session, &limits, usage, &unknown, state) {
         return (Err(cause), unknown);
     }
@@ -92,6 +98,23 @@ pub fn command(
         }
     }
     (Ok(Change::ChangeTerms(change)), unknown)
+}
+
+/// Keeps a name that the operator has mapped from ending the session's rates, as a new plan would.
+fn keep_rates_under_mapped_name(session: &Session, limits: &mut Limits, state: &State) {
+    let plans = state.plans();
+    let Some(name) = limits.plan().filter(|name| plans.get(name).is_none() && plans.explains(name)) else { return };
+    let (current, _) = session.radius_plan();
+    let has_unknown_name = current.is_some_and(|name| plans.get(name).is_none());
+    if !plans.restricts(name) && !has_unknown_name {
+        limits.plans.clear();
+        return;
+    }
+    // The name sets a block, or may lift one. It has no rates, so the session keeps its own for the time after the block.
+    let Some(given) = session.current_authorisation() else { return };
+    let terms = &given.answer.terms;
+    limits.rate.down_bps = limits.rate.down_bps.or(terms.down_bps);
+    limits.rate.up_bps = limits.rate.up_bps.or(terms.up_bps);
 }
 
 /// Returns whether a CoA asks for another pool, mask, router or route, which a running session cannot get. Billing

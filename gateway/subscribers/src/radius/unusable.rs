@@ -161,6 +161,12 @@ pub(super) fn handle(
     let terms = &mut grant.authorisation.answer.terms;
     let mut unexplained = Vec::new();
     problems.retain(|problem| {
+        // A name that the operator has declared a block restricts even beside a plan that exists.
+        let name = unquoted(&problem.value);
+        if is_checked && problem.why == BadValue::OtherPlan && plans.restricts(&name) {
+            terms.unusable_values.push(UnusableValue::new(UnusableKind::Plan, &name));
+            return false;
+        }
         let Some(value) = lacking(problem, terms) else { return true };
         let is_explained = plans.explains(&value.value);
         // The former release counts neither unknown filters and limits nor these attributes as unusable.

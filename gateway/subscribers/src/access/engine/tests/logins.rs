@@ -567,3 +567,32 @@ fn a_service_without_a_plan_is_not_active() {
     let fixture = with_sessions(&json!({"radius": radius("radius")}), vec![accept]);
     assert_eq!(fixture.state.sessions().next().unwrap().services(), []);
 }
+
+#[test]
+fn a_mapped_name_blocks_beside_a_plan_and_never_takes_the_rates_away() {
+    use ::radius::attr::{FRAMED_POOL, MIKROTIK_GROUP, MIKROTIK_RATE_LIMIT, TANDEM_PLAN};
+    let mut config = json!({
+        "radius": radius("radius"), "walled_garden": {"filters": ["expired"]},
+        "plans": {"gold": {"rate_down": "100M", "rate_up": "20M"}},
+    });
+    config["radius"]["ignored"] = json!(["default"]);
+    let blocked = Some(model::Restriction::Filter);
+    let beside = accept_of(&[(TANDEM_PLAN, "gold"), (MIKROTIK_GROUP, "expired")]);
+    assert_eq!(with_sessions(&config, vec![beside]).only_session().effective.restriction, blocked);
+
+    let mut fixture = with_sessions(&config, vec![accept_of(&[(MIKROTIK_RATE_LIMIT, "5M/20M")])]);
+    let rows = [
+        (MIKROTIK_GROUP, "default", None),
+        (MIKROTIK_GROUP, "expired", blocked),
+        (MIKROTIK_GROUP, "default", None),
+        (FRAMED_POOL, "expired", blocked),
+    ];
+    for (attribute, name, want) in rows {
+        let limits = accept_of(&[(attribute, name)]).limits;
+        let at = (model::Usage::default(), fixture.state.time());
+        let (command, _) = crate::radius::dynamic::command(&fixture.only_session(), limits, at, &fixture.state);
+        fixture.run(command.unwrap());
+        let effective = fixture.only_session().effective.clone();
+        assert_eq!((effective.restriction, effective.rate.down_bps), (want, 20_000_000), "{name}");
+    }
+}

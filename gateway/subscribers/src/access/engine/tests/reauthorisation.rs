@@ -42,7 +42,7 @@ impl Fixture {
         self.settle()
     }
 
-    fn only_session(&self) -> Arc<Session> {
+    pub(super) fn only_session(&self) -> Arc<Session> {
         assert_eq!(self.state.sessions().len(), 1);
         self.state.sessions().next().unwrap().clone()
     }
