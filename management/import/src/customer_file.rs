@@ -108,6 +108,8 @@ pub struct CustomerFile {
 pub struct PresentColumns {
     /// Both rates.
     pub rates: bool,
+    /// Whether the file is a table, in which an empty cell may be a gap. A gateway's export omits only what is not set.
+    pub is_table: bool,
     /// An IP address column.
     pub addresses: bool,
     /// A pool column.

@@ -503,6 +503,7 @@ impl Columns {
         let has_pair = has(Field::RateDownUp) || has(Field::RateUpDown);
         PresentColumns {
             rates: has_pair || (has(Field::RateDown) && has(Field::RateUp)),
+            is_table: sheet.implied.is_empty(),
             addresses: has(Field::Address),
             pools: has(Field::Pool),
         }

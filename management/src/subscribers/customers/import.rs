@@ -56,12 +56,14 @@ fn restricts(state: &State, plan: &str) -> bool {
         .is_some_and(|plan| plan.is_restricted || state.are_all_restricted(&plan.pools))
 }
 
-/// Returns whether a row would let a new customer in with an empty cell for its plan, and with no rates.
+fn names_plan_or_rate(request: &LocalUserRequest) -> bool {
+    request.plan.as_ref().is_some_and(|name| !name.is_empty()) || request.rate_down.or(request.rate_up).is_some()
+}
+
+/// Returns whether a row would let a new customer in with neither a plan nor rates.
 fn lacks_plan(state: &State, row: &CustomerRow) -> bool {
-    let request = &row.request;
-    request.plan.as_deref() == Some("")
-        && request.rate_down.or(request.rate_up).is_none()
-        && request.state.is_none_or(|wanted| wanted == UserState::Active)
+    !names_plan_or_rate(&row.request)
+        && row.request.state.is_none_or(|wanted| wanted == UserState::Active)
         && record(state, &row.username).is_none()
 }
 
@@ -153,10 +155,9 @@ impl ImportPlan {
             ..Self::default()
         };
 
-        // Beside rows with plans, an empty cell is a gap in the list. It matters where the pool sets no limit.
-        let has_plans =
-            rows.iter().any(|row| row.request.plan.as_ref().is_some_and(|name| !name.is_empty()));
-        let open_pool = if has_plans { crate::config::pool_without_rate(state) } else { None };
+        // Beside rows with plans or rates, an empty cell is a gap in the list. It matters where the pool sets no limit.
+        let has_gaps = present_columns.is_table && rows.iter().any(|row| names_plan_or_rate(&row.request));
+        let open_pool = if has_gaps { crate::config::pool_without_rate(state) } else { None };
 
         let total = rows.len();
         for (done, mut row) in rows.into_iter().enumerate() {
@@ -168,7 +169,7 @@ impl ImportPlan {
                 && lacks_plan(state, &row)
             {
                 let why = format!(
-                    "is empty, and pool {pool} has no rate: name a plan, or give the pool a rate, a plan or `unlimited`"
+                    "is empty, and neither the row nor pool {pool} has rates: fill the row, or give the pool a rate, a plan or `unlimited`"
                 );
                 plan.errors.push(line, "plan", why);
             }
@@ -318,6 +319,18 @@ impl ImportPlan {
         }
 
         self.resolve_unknown_plan(state, &mut request, plan_rate, existing.as_ref());
+        // An empty cell keeps a block, as it keeps a state.
+        if existing.as_ref().is_some_and(|old| restricts(state, &old.plan)) {
+            request.plan.take_if(|name| name.is_empty());
+        }
+        // Rates that only repeat the plan's would hide its later changes.
+        if let Some(plan) = request.plan.as_ref().and_then(|name| state.plans().get(name))
+            && existing.as_ref().is_none_or(|old| old.rate.is_none())
+            && (request.rate_down, request.rate_up) == (plan.down_bps, plan.up_bps)
+        {
+            request.rate_down = None;
+            request.rate_up = None;
+        }
         if let Some(guarantee) = guarantee {
             self.choose_guarantee_plan(state, guarantee, &mut request, existing.as_ref());
         }
