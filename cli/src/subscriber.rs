@@ -170,6 +170,8 @@ pub(crate) enum Part {
     Plan,
     /// Operator's note.
     Note,
+    /// The password, which leaves the login to RADIUS.
+    Password,
     /// The customer's own limit of sessions.
     MaxSessions,
 }
@@ -200,7 +202,7 @@ pub(crate) struct SetArgs {
     #[arg(long, value_name = "NETWORK", value_delimiter = ',')]
     routes: Option<Vec<String>>,
     /// Service plan, which must exist.
-    #[arg(long, value_name = "WORDS")]
+    #[arg(long, value_name = "WORDS", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     plan: Option<String>,
     /// Operator's note.
     #[arg(long, value_name = "WORDS")]
@@ -303,8 +305,8 @@ async fn set(json: bool, client: &Client, args: SetArgs) -> Result<(), CliError>
     };
     // Two groups of decimal digits are more likely a customer number.
     let is_number = args.name.len() == 13 && !args.name.contains(char::is_alphabetic);
-    let is_host = host_mac(&args.name).is_some() && !is_number;
-    // DHCP clients need no password.
+    let is_host = (host_mac(&args.name).is_some() && !is_number) || args.name.parse::<std::net::Ipv4Addr>().is_ok();
+    // DHCP clients and static subscribers need no password.
     let is_new_ppp_user = existing.is_none() && !is_host;
     let mut password = None;
     if args.password {
@@ -334,6 +336,7 @@ async fn set(json: bool, client: &Client, args: SetArgs) -> Result<(), CliError>
             Part::Routes => routes = Some(Vec::new()),
             Part::Plan => plan = Some(String::new()),
             Part::Note => note = Some(String::new()),
+            Part::Password => password = Some(api::model::Secret::default()),
             Part::MaxSessions => max_sessions = Some(0),
         }
     }
@@ -467,7 +470,7 @@ fn restriction(label: &str) -> &str {
 fn changed(done: &StateChanged) -> String {
     let StateChanged { username, state, ended, restricted_by } = done;
     match (state, ended) {
-        (UserState::Suspended, 0) => format!("{username} is suspended; it had no session"),
+        (UserState::Suspended, 0) => format!("{username} is suspended; no session had to end"),
         (UserState::Suspended, 1) => format!("{username} is suspended; its session has ended"),
         (UserState::Suspended, n) => {
             format!("{username} is suspended; its {n} sessions have ended")

@@ -128,6 +128,8 @@ pub enum Command {
     RemoveSubscriber(String),
     /// Ends the sessions that these customers' records or logins have admitted, before those are removed. Since level 15.
     DismissCustomers(Vec<String>),
+    /// Removes the password of a customer, which an update with an empty one keeps. Since level 15.
+    RemovePassword(String),
     /// Adds or changes an API user.
     PutApiUser(ApiUser),
     /// Removes an API user; refused for the last administrator.
@@ -298,6 +300,7 @@ impl Command {
             Self::PutSubscribers(_) => "put_subscribers",
             Self::RemoveSubscriber(_) => "remove_subscriber",
             Self::DismissCustomers(_) => "dismiss_customers",
+            Self::RemovePassword(_) => "remove_password",
             Self::PutApiUser(_) => "put_api_user",
             Self::RemoveApiUser(_) => "remove_api_user",
             Self::Acquire { .. } => "acquire",
@@ -364,7 +367,7 @@ impl Command {
         }
         matches!(
             self,
-            Self::DismissCustomers(_) | Self::Disconnect { reason: DownReason::LeaseEnded, .. }
+            Self::DismissCustomers(_) | Self::RemovePassword(_) | Self::Disconnect { reason: DownReason::LeaseEnded, .. }
         )
     }
 

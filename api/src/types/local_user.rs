@@ -274,12 +274,12 @@ pub struct LocalUserList {
     pub total: Option<usize>,
 }
 
-/// Creates or replaces a user. Absent rates, address and pool are cleared; other absent fields are unchanged.
+/// Creates or changes a user. Absent fields are unchanged, and null clears the rates, the address or the pool.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LocalUserRequest {
     /// Password of 1 to 255 bytes. A PPPoE user without one is authenticated by RADIUS, so a new user needs one if
-    /// `radius.login` is `local`. Stored in recoverable form because CHAP requires it (RFC 1994 §2.2).
+    /// `radius.login` is `local`; an empty text removes it. Stored in recoverable form because CHAP requires it (RFC 1994 §2.2).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = Password)]
     pub password: Option<Secret>,
@@ -390,7 +390,7 @@ impl LocalUserRequest {
         let password = self.password.as_ref().or(existing.map(|user| &user.password));
         // IPoE hosts have no password, and neither do users that only a RADIUS server authenticates.
         let password_optional =
-            existing.is_some() || username.parse::<MacAddr>().is_ok() || login != LoginOrder::Local;
+            existing.is_some() || username.parse::<MacAddr>().is_ok() || username.parse::<std::net::Ipv4Addr>().is_ok() || login != LoginOrder::Local;
         let has_no_password =
             password_optional && password.is_none_or(|password| password.expose().is_empty());
         // `plan_subscriber` requires a password, so a user without one is validated with a placeholder.

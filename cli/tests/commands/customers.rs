@@ -193,3 +193,13 @@ async fn a_debtor_is_not_removed_while_something_else_admits_the_host() {
     site.ok(&["policy", "remove", host]);
     site.ok(&["subscriber", "remove", host]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_static_subscriber_needs_no_password_and_a_local_login_keeps_its_own() {
+    let site = Site::start().await;
+    site.ok(&["subscriber", "set", "10.64.9.4", "--down", "10M", "--up", "2M"]);
+    site.fails(2, &["subscriber", "set", "10.64.9.4", "--plan", ""]);
+    site.with_stdin(&["subscriber", "set", "ann"], "a password\n");
+    let error = site.fails(6, &["subscriber", "set", "ann", "--without", "password"]);
+    assert!(error.contains("only if RADIUS checks"), "{error}");
+}

@@ -1260,7 +1260,7 @@ pub struct Client {
 pub struct Command {
     #[prost(
         oneof = "command::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 30, 31, 32, 33, 34, 40, 50, 51, 80, 110, 130, 150, 151, 152, 153, 154, 190, 191, 192, 193, 200, 210, 220"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 30, 31, 32, 33, 34, 40, 50, 51, 80, 110, 130, 150, 151, 152, 153, 154, 190, 191, 192, 193, 200, 210, 220, 221"
     )]
     pub kind: ::core::option::Option<command::Kind>,
 }
@@ -1362,6 +1362,8 @@ pub mod command {
         /// Since level 15.
         #[prost(message, tag = "220")]
         DismissCustomers(super::CustomerNames),
+        #[prost(string, tag = "221")]
+        RemovePassword(::prost::alloc::string::String),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

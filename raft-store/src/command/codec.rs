@@ -80,6 +80,10 @@ impl TryFrom<proto::Bootstrap> for Bootstrap {
     }
 }
 
+fn customers_message(all: &[model::Subscriber]) -> proto::Subscribers {
+    proto::Subscribers { subscribers: encode_all(all) }
+}
+
 fn names_message(names: &[String]) -> proto::CustomerNames {
     proto::CustomerNames { names: names.to_vec() }
 }
@@ -105,11 +109,10 @@ impl From<&Command> for proto::Command {
             }
             Command::RemovePool(name) => Kind::RemovePool(name.clone()),
             Command::PutSubscriber(subscriber) => Kind::PutSubscriber(subscriber.into()),
-            Command::PutSubscribers(all) => {
-                Kind::PutSubscribers(proto::Subscribers { subscribers: all.to_wire() })
-            }
+            Command::PutSubscribers(all) => Kind::PutSubscribers(customers_message(all)),
             Command::RemoveSubscriber(username) => Kind::RemoveSubscriber(username.clone()),
             Command::DismissCustomers(names) => Kind::DismissCustomers(names_message(names)),
+            Command::RemovePassword(username) => Kind::RemovePassword(username.clone()),
             Command::PutApiUser(user) => Kind::PutApiUser(user.into()),
             Command::RemoveApiUser(username) => Kind::RemoveApiUser(username.clone()),
             // `Acquire` and `Place` share one message, whose `reason` only `Place` uses.
@@ -215,6 +218,7 @@ impl TryFrom<proto::Command> for Command {
             }
             Kind::RemoveSubscriber(username) => Self::RemoveSubscriber(username),
             Kind::DismissCustomers(customers) => Self::DismissCustomers(customers.names),
+            Kind::RemovePassword(username) => Self::RemovePassword(username),
             Kind::PutApiUser(user) => Self::PutApiUser(user.try_into()?),
             Kind::RemoveApiUser(username) => Self::RemoveApiUser(username),
             Kind::Acquire(proto::Acquire { group, node, epoch, .. }) => {

@@ -258,6 +258,7 @@ fn commands() -> Vec<Command> {
     let identity = Box::new(model::RadiusIdentity { username: "u".into(), ..Default::default() });
     commands.push(batch(SessionOp::StartAccounting { session: SessionId(9), identity }));
     commands.push(Command::DismissCustomers(vec!["ann".to_owned()]));
+    commands.push(Command::RemovePassword("ann".to_owned()));
     commands.extend([Command::AddPortBlock(SessionId(8193)), change_api_user()]);
     commands
 }
@@ -392,6 +393,7 @@ fn variant_index(command: &Command) -> usize {
         Command::RevokeJoinToken { .. } => 59,
         Command::ResetRate(_) => 63,
         Command::DismissCustomers(_) => 65,
+        Command::RemovePassword(_) => 66,
     }
 }
 
@@ -573,7 +575,7 @@ fn a_share_and_its_pools_survive_the_log() {
 fn the_bytes_of_every_command_are_frozen() {
     let mut indexes: Vec<_> = commands().iter().map(variant_index).collect();
     indexes.sort_unstable();
-    assert_eq!(indexes, (0..66).collect::<Vec<_>>(), "every variant has a sample");
+    assert_eq!(indexes, (0..67).collect::<Vec<_>>(), "every variant has a sample");
     let name = |command: &Command| {
         let op = if let Command::Sessions(batch) = command {
             batch.ops[0].label()

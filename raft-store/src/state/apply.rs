@@ -143,6 +143,7 @@ impl State {
             Command::PutSubscribers(all) => self.put_subscribers(all, effects)?,
             Command::RemoveSubscriber(username) => self.remove_subscriber(username, effects)?,
             Command::DismissCustomers(names) => self.dismiss_customers(names, effects),
+            Command::RemovePassword(username) => self.remove_password(username, effects)?,
             Command::PutApiUser(user) => self.put_api_user(user, effects)?,
             Command::RemoveApiUser(username) => self.remove_api_user(username, effects)?,
             Command::ChangeApiUser { username, user, expect } => {

@@ -144,6 +144,8 @@ async fn try_set_state(
     }
     // Sessions beyond the entry's limit end on their own, since they cannot authenticate again.
     sessions.truncate(DocumentBatch::ALSO_MAX - write.also.len());
+    // The session of an operator's static subscriber does not end. It is restricted instead.
+    sessions.retain(|id| state.session(*id).is_some_and(|own| own.is_first_packet_login() || !matches!(own.kind, model::SessionKind::Static(_))));
     for session in &sessions {
         write.also.push(Command::Disconnect { session: *session, reason: DownReason::AdminReset });
     }
@@ -256,7 +258,16 @@ pub async fn put_local_user(
     let audit = AuditEvent::new("local_user.put", format!("local_user/{username}"))
         .before(record(&state, &username))
         .after(after);
-    let committed = api.commit(&(&caller).into(), change.write(), audit).await?;
+    let mut write = change.write();
+    if request.password.as_ref().is_some_and(|password| password.expose().is_empty())
+        && state.subscriber(&username).is_some_and(|stored| !stored.password.expose().is_empty())
+    {
+        if login == api::types::config::LoginOrder::Local {
+            return Err(ApiError::invalid("password", "can be empty only if RADIUS checks the logins"));
+        }
+        write.also.push(Command::RemovePassword(username.clone()));
+    }
+    let committed = api.commit(&(&caller).into(), write, audit).await?;
     if is_newly_suspended {
         disconnect_suspended(&api, [username].into()).await?;
     }
