@@ -92,8 +92,8 @@ impl<'a> Host<'a> {
         None
     }
 
-    /// Refuses a DNS server on a dedicated management network, which nothing opens to subscribers.
-    fn dns_error(&self, pool: &Pool) -> Option<FieldError> {
+    /// Returns the network of a dedicated management interface, which nothing opens to subscribers.
+    fn management_network(&self) -> Option<IpNet> {
         let own = self.config.raft_addr.ip();
         let (label, network) = self.addresses.iter().find(|(_, network)| network.addr() == own)?;
         let interface = label.split(':').next()?;
@@ -103,12 +103,26 @@ impl<'a> Host<'a> {
         if interface == "lo" || forwards {
             return None;
         }
-        let server = pool.dns.iter().find(|server| network.contains(&IpAddr::V4(**server)))?;
-        let why = format!(
-            "has {server}, which is on the management network of {}; subscribers never reach that",
-            self.config.name
-        );
-        Some(FieldError::new(path(&["pools", &pool.name, "dns"]), why))
+        Some(network.trunc())
+    }
+
+    /// Refuses the DNS servers and the hosts of the walled garden that are on the management network.
+    fn management_errors(&self, state: &State, config: &Configuration) -> Vec<FieldError> {
+        let Some(management) = self.management_network() else { return Vec::new() };
+        let mut hosts = Vec::new();
+        for pool in state.pools() {
+            hosts.extend(pool.dns.iter().map(|server| (path(&["pools", &pool.name, "dns"]), IpNet::from(IpAddr::V4(*server)))));
+        }
+        let [allowed, _] = config.walled_garden.networks();
+        hosts.extend(allowed.into_iter().map(|host| ("walled_garden.allowed".to_owned(), host)));
+        let mut errors = Vec::new();
+        for (at, host) in hosts {
+            if management.contains(&host) {
+                let why = format!("has {}, which is on the management network of {}; subscribers never reach that", host.addr(), self.config.name);
+                errors.push(FieldError::new(at, why));
+            }
+        }
+        errors
     }
 
     /// Returns why RADIUS requests cannot be sent from the NAS address.
@@ -151,7 +165,7 @@ impl<'a> Host<'a> {
             .filter_map(|pool| self.nat_error(pool, state.group(pool.group)?.core_address));
         pools
             .chain(state.pools().filter_map(|pool| self.ipv6_error(pool)))
-            .chain(state.pools().filter_map(|pool| self.dns_error(pool)))
+            .chain(self.management_errors(state, config))
             .chain(self.radius_error(&config.radius))
             .chain(self.masquerade_errors(state, config))
             .collect()

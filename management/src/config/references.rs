@@ -83,19 +83,26 @@ fn copy(from: &Tree, to: &mut Tree, keys: &[&str]) {
     }
 }
 
-/// Refuses the deletion of a pool in which a customer has its fixed address, unless another pool takes that over.
+/// Refuses to take from a customer the pool in which it has its fixed address, or the pool's service of PPPoE.
 pub(super) fn stranded_addresses(before: &State, after: &State) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    for pool in before.pools().filter(|pool| after.pool(&pool.name).is_none()) {
-        let is_stranded =
-            |address| pool.contains(address) && !after.pools().any(|other| other.contains(address));
-        if let Some(customer) =
-            before.subscribers().find(|customer| customer.address.is_some_and(is_stranded))
-        {
-            let why = format!(
-                "has the fixed address of {}: give that customer another address first",
-                customer.username
-            );
+    for pool in before.pools() {
+        let new = after.pool(&pool.name);
+        let pppoe = (pool.group, model::GroupService::Pppoe);
+        let loses_pppoe = pool.serves(pppoe) && new.is_some_and(|new| !new.serves((new.group, model::GroupService::Pppoe)));
+        if new.is_some() && !loses_pppoe {
+            continue;
+        }
+        let is_stranded = |customer: &&model::Subscriber| {
+            let address = customer.address.filter(|address| pool.contains(*address));
+            if loses_pppoe {
+                let is_in_pool = address.is_some() || customer.pool.as_ref() == Some(&pool.name);
+                return is_in_pool && !customer.password.expose().is_empty();
+            }
+            address.is_some_and(|address| !after.pools().any(|other| other.contains(address)))
+        };
+        if let Some(customer) = before.subscribers().find(is_stranded) {
+            let why = format!("is needed as it is by {}: give that customer another address or pool first", customer.username);
             errors.push(FieldError::new(path(&["pools", &pool.name]), why));
         }
     }

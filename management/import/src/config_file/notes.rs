@@ -174,6 +174,9 @@ fn add_general(site: &mut Site, pools: &[&Pool], candidate: &Configuration) {
             "If the old gateway blocked a pool in another way, set that pool's `restricted`.",
         );
     }
+    if !pools.is_empty() {
+        site.note("Subscribers do not reach your private networks or your RADIUS hosts. Add a `pass` rule for each service there, such as IPTV.");
+    }
     let ranges = merged(pools.iter().flat_map(|pool| pool.ranges.clone()).collect());
     let outside =
         Vec::from_iter(site.fixed.iter().filter(|address| !is_within(&ranges, (**address).into())));

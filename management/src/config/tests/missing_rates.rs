@@ -63,8 +63,11 @@ fn a_plan_needs_the_rate_that_no_pool_would_supply() {
 fn a_pool_with_a_fixed_address_cannot_be_deleted() {
     let (mut state, mut tree) = site();
     let address = Some([100, 64, 0, 9].into());
-    let customer = model::Subscriber { username: "ann".into(), address, ..Default::default() };
+    let password = model::Secret::new("x");
+    let customer = model::Subscriber { username: "ann".into(), address, password, ..Default::default() };
     run(&mut state, Command::PutSubscriber(customer));
+    tree["pools"]["home"]["service"] = json!("dhcp");
+    assert_eq!(refused(&state, &tree), ["pools.home"]);
     tree["pools"] = json!({});
     assert_eq!(refused(&state, &tree), ["pools.home"]);
 }

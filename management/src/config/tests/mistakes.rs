@@ -113,3 +113,19 @@ fn an_alias_that_radius_has_given_to_a_session_cannot_be_disabled() {
     start_session(&mut state, radius_login(1, terms));
     assert_eq!(refused(&state, &json!({ "firewall": kids(false) })), ["firewall.aliases.kids"]);
 }
+
+#[test]
+fn a_plan_keeps_its_filters_and_a_port_forward_spares_public_subscribers() {
+    let state = stored(&json!({}));
+    let alias = json!({ "alias_type": "host", "entries": [], "enabled": false });
+    let settings = json!({ "firewall": { "aliases": { "kids": alias } }, "plans": { "family": { "filters": ["kids"] } } });
+    assert_eq!(refused(&state, &settings), ["firewall.aliases.kids.enabled"]);
+
+    let mut settings = forward("any", Some("8080"));
+    assert_eq!(refused(&state, &settings), [""; 0]);
+    settings["pools"] = tree()["pools"].take();
+    settings["pools"]["public"] = json!({
+        "group": "north", "service": "dhcp", "range": "198.51.100.2-198.51.100.9", "prefix_len": 24, "gateway": "198.51.100.1",
+    });
+    assert_eq!(refused(&state, &settings), ["firewall.nat.x.dst_addr"]);
+}
