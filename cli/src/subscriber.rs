@@ -305,7 +305,8 @@ async fn set(json: bool, client: &Client, args: SetArgs) -> Result<(), CliError>
     };
     // Two groups of decimal digits are more likely a customer number.
     let is_number = args.name.len() == 13 && !args.name.contains(char::is_alphabetic);
-    let is_host = (host_mac(&args.name).is_some() && !is_number) || args.name.parse::<std::net::Ipv4Addr>().is_ok();
+    let is_host = (host_mac(&args.name).is_some() && !is_number)
+        || args.name.parse::<std::net::Ipv4Addr>().is_ok();
     // DHCP clients and static subscribers need no password.
     let is_new_ppp_user = existing.is_none() && !is_host;
     let mut password = None;

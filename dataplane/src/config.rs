@@ -516,6 +516,8 @@ pub struct WalledGarden {
     pub allowed: BTreeSet<ipnet::IpNet>,
     /// The only DNS servers that they reach.
     pub dns_servers: BTreeSet<ipnet::IpNet>,
+    /// The server that answers the queries for other servers, for the subscribers of each network. It is in `dns_servers`.
+    pub pool_servers: Vec<(ipnet::IpNet, IpAddr)>,
     /// The local TCP port to which their other HTTP connections are redirected.
     pub redirect_port: Option<u16>,
 }

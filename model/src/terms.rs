@@ -195,7 +195,9 @@ impl<'a> Sources<'a> {
 
         // The pool's plan stands in for a rate that the pool lacks. A plan of only filters or a quota would otherwise lift
         // the limit.
-        let lacks_pool_rate = self.plans.known.is_some() && of_rate(pool.rate) == 0 && !pool.options.is_unlimited[direction];
+        let lacks_pool_rate = self.plans.known.is_some()
+            && of_rate(pool.rate) == 0
+            && !pool.options.is_unlimited[direction];
         let pool_plan = match &pool.options.plan {
             Some(name) if lacks_pool_rate => self.plans.get(name),
             Some(_) | None => None,

@@ -367,7 +367,9 @@ impl Command {
         }
         matches!(
             self,
-            Self::DismissCustomers(_) | Self::RemovePassword(_) | Self::Disconnect { reason: DownReason::LeaseEnded, .. }
+            Self::DismissCustomers(_)
+                | Self::RemovePassword(_)
+                | Self::Disconnect { reason: DownReason::LeaseEnded, .. }
         )
     }
 

@@ -389,8 +389,10 @@ impl LocalUserRequest {
         // A request without a password keeps the user's current password.
         let password = self.password.as_ref().or(existing.map(|user| &user.password));
         // IPoE hosts have no password, and neither do users that only a RADIUS server authenticates.
-        let password_optional =
-            existing.is_some() || username.parse::<MacAddr>().is_ok() || username.parse::<std::net::Ipv4Addr>().is_ok() || login != LoginOrder::Local;
+        let password_optional = existing.is_some()
+            || username.parse::<MacAddr>().is_ok()
+            || username.parse::<std::net::Ipv4Addr>().is_ok()
+            || login != LoginOrder::Local;
         let has_no_password =
             password_optional && password.is_none_or(|password| password.expose().is_empty());
         // `plan_subscriber` requires a password, so a user without one is validated with a placeholder.

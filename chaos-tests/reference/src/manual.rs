@@ -300,7 +300,8 @@ impl Manual {
 
         reply.has_timeout
             || has_unknown_name
-            || (would_be_unlimited && (lacks_parameter || is_mistaken(Mistake::BadRate) || self.lacks_limit(i)))
+            || (would_be_unlimited
+                && (lacks_parameter || is_mistaken(Mistake::BadRate) || self.lacks_limit(i)))
     }
 
     /// The server's new answer applies. It ends what a CoA or an operator has set, as far as it differs from the last.
@@ -430,8 +431,7 @@ impl Manual {
             candidates.into_iter().flatten().next()
         };
         let granted = [granted(0), granted(1)];
-        let rates =
-            [0, 1].map(|direction| granted[direction].unwrap_or(self.pool_rate(direction)));
+        let rates = [0, 1].map(|direction| granted[direction].unwrap_or(self.pool_rate(direction)));
 
         // A session never has more than something explicitly grants. Every plan here expects its rates as parameters.
         let is_unlimited = rates.contains(&0);
@@ -439,8 +439,8 @@ impl Manual {
             || session.filters.contains(Filter::Unknown)
             || session.reply.has(Mistake::UnknownPool)
             || (session.reply.has(Mistake::BadRate) && is_unlimited);
-        let is_unusable =
-            (has_mistake && !self.ignores_mistakes) || ((plan.is_some() || session.lacks_limit) && is_unlimited);
+        let is_unusable = (has_mistake && !self.ignores_mistakes)
+            || ((plan.is_some() || session.lacks_limit) && is_unlimited);
         let has_no_service = session.is_deactivated && plan.is_none() && granted.contains(&None);
         let restrictions = [
             (session.is_rejected, "reject"),
@@ -514,7 +514,8 @@ impl Session {
         let replaces_unknown_plan = change.has(Mistake::UnknownPlan) && self.has_unknown_plan;
         let as_sent = change;
         if replaces_unknown_plan {
-            change.rates = [0, 1].map(|direction| change.rates[direction].or(self.rates[direction]));
+            change.rates =
+                [0, 1].map(|direction| change.rates[direction].or(self.rates[direction]));
         }
         let names_plan = change.plan.is_some() || replaces_unknown_plan;
         self.limit = change.limit.or(self.limit);

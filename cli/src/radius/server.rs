@@ -217,7 +217,9 @@ async fn advise(client: &Client) {
     output::notice(format!(
         "Add {clients} as a client on the server, then run `bngctl radius test USERNAME`."
     ));
-    output::notice("Subscribers cannot reach the server's host. If it has your customer portal too, add a `pass` rule for that.");
+    output::notice(
+        "Subscribers cannot reach the server's host. If it has your customer portal too, add a `pass` rule for that.",
+    );
 }
 
 pub(super) async fn remove(json: bool, client: &Client, server: &str) -> Result<(), CliError> {

@@ -138,7 +138,12 @@ fn dns_redirect(t: &str, garden: &WalledGarden) -> Vec<String> {
         // A query needs no redirect if its server is allowed anyway, or is this node itself.
         let elsewhere =
             format!("{query} {} fib daddr type != local", matches(&direct, "daddr !=").concat());
-        let reply = format!("{ip} saddr {server} {DNS} sport 53 {ip} daddr @dns_{ip}");
+        let of_pools =
+            Vec::from_iter(garden.pool_servers.iter().filter(|(_, own)| own.is_ipv4() == is_v4));
+        let targets =
+            of_pools.iter().map(|(_, own)| *own).chain([server]).map(IpNet::from).collect();
+        let from_target = matches(&targets, "saddr").concat();
+        let reply = format!("{from_target} {DNS} sport 53 {ip} daddr @dns_{ip}");
         lines.extend([
             format!("add set inet {t} dns_{ip} {{ type {kind} ; size {DNS_CLIENTS_MAX} ; flags dynamic, timeout ; timeout 1m ; }}"),
             format!("add chain inet {t} redirect_dns {{ type nat hook prerouting priority dstnat - 10 ; policy accept ; }}"),
@@ -149,8 +154,12 @@ fn dns_redirect(t: &str, garden: &WalledGarden) -> Vec<String> {
             format!("add rule inet {t} plain {reply} {} notrack accept", in_flow_table()),
             format!("add rule inet {t} plain {reply} accept"),
             format!("add rule inet {t} answers {reply} accept"),
-            format!("add rule inet {t} redirect_dns {elsewhere} dnat {ip} to {server}"),
         ]);
+        let redirect = format!("add rule inet {t} redirect_dns {elsewhere}");
+        for (network, own) in of_pools {
+            lines.push(format!("{redirect} {ip} saddr {network} dnat {ip} to {own}"));
+        }
+        lines.push(format!("{redirect} dnat {ip} to {server}"));
     }
     lines
 }

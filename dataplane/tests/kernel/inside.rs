@@ -213,5 +213,14 @@ fn the_walled_garden_passes_dns_only_to_its_servers() {
             WalledGarden { dns_servers: hosts(&[resolver]), ..WalledGarden::default() };
         lab.dp().set_services(&Services { walled_garden, ..Services::default() }).await.unwrap();
         assert_eq!(converse(lab, query).await.to, socket(resolver));
+
+        let own = "10.0.0.54:53";
+        let walled_garden = WalledGarden {
+            dns_servers: hosts(&[resolver, own]),
+            pool_servers: vec![("0.0.0.0/0".parse().unwrap(), socket(own).ip())],
+            ..WalledGarden::default()
+        };
+        lab.dp().set_services(&Services { walled_garden, ..Services::default() }).await.unwrap();
+        assert_eq!(converse(lab, upload(PUBLIC_HOST, "198.51.100.10:53")).await.to, socket(own));
     });
 }

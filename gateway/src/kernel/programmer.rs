@@ -317,8 +317,10 @@ impl<P: Plane> Programmer<P> {
         let config = &running(state).config;
         let resolvers = Resolvers::of(state);
         let [allowed, mut dns_servers] = config.walled_garden.networks();
+        let mut pool_servers = Vec::new();
         if dns_servers.is_empty() {
             dns_servers = resolvers.networks();
+            pool_servers = resolvers::of_pools(state);
         }
         // The NAS address, which RADIUS requests can be sent from, is IPv4, so only IPv4 servers matter.
         let (tunnel_servers, servers) = config
@@ -334,6 +336,7 @@ impl<P: Plane> Programmer<P> {
             walled_garden: WalledGarden {
                 allowed,
                 dns_servers,
+                pool_servers,
                 redirect_port: self.redirect.port(&self.store).await,
             },
             nas: config.radius.nas_address().map(|address| NasAddress {

@@ -111,14 +111,20 @@ impl<'a> Host<'a> {
         let Some(management) = self.management_network() else { return Vec::new() };
         let mut hosts = Vec::new();
         for pool in state.pools() {
-            hosts.extend(pool.dns.iter().map(|server| (path(&["pools", &pool.name, "dns"]), IpNet::from(IpAddr::V4(*server)))));
+            hosts.extend(pool.dns.iter().map(|server| {
+                (path(&["pools", &pool.name, "dns"]), IpNet::from(IpAddr::V4(*server)))
+            }));
         }
         let [allowed, _] = config.walled_garden.networks();
         hosts.extend(allowed.into_iter().map(|host| ("walled_garden.allowed".to_owned(), host)));
         let mut errors = Vec::new();
         for (at, host) in hosts {
             if management.contains(&host) {
-                let why = format!("has {}, which is on the management network of {}; subscribers never reach that", host.addr(), self.config.name);
+                let why = format!(
+                    "has {}, which is on the management network of {}; subscribers never reach that",
+                    host.addr(),
+                    self.config.name
+                );
                 errors.push(FieldError::new(at, why));
             }
         }

@@ -49,16 +49,25 @@ pub(super) fn new_warnings(state: &State, compiled: &Compiled) -> Vec<FieldError
 }
 
 /// Counts the DHCP clients that go offline because the cluster begins to admit only its own customers.
-fn unknown_clients_warning(state: &State, old: &Configuration, new: &Configuration) -> Option<FieldError> {
-    let [did, does] = [old, new].map(|config| config.dhcp.customers_only && config.radius.dhcp == api::types::config::DhcpLogin::Open);
+fn unknown_clients_warning(
+    state: &State,
+    old: &Configuration,
+    new: &Configuration,
+) -> Option<FieldError> {
+    let [did, does] = [old, new].map(|config| {
+        config.dhcp.customers_only && config.radius.dhcp == api::types::config::DhcpLogin::Open
+    });
     if did || !does {
         return None;
     }
-    let count = state.sessions().filter(|session| super::upgrade::is_stranger(session, state)).count();
+    let count =
+        state.sessions().filter(|session| super::upgrade::is_stranger(session, state)).count();
     if count == 0 {
         return None;
     }
-    let text = format!("DHCP clients without a customer record or a reservation go offline when their leases end: {count}");
+    let text = format!(
+        "DHCP clients without a customer record or a reservation go offline when their leases end: {count}"
+    );
     Some(FieldError::new("dhcp.customers_only", text))
 }
 

@@ -54,10 +54,7 @@ fn pool_error(pool: &Pool, direction: Direction, before: &State, after: &State) 
             let other = before
                 .pools()
                 .find(|other| other.group == pool.group && is_limited(other, direction, before))?;
-            Some(format!(
-                "is missing, so the pool would set no limit, unlike pool {}",
-                other.name
-            ))
+            Some(format!("is missing, so the pool would set no limit, unlike pool {}", other.name))
         }
     }
 }

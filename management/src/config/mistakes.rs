@@ -60,12 +60,20 @@ fn mistakes(tree: &Value, firewall: &FirewallConfig, state: &State) -> Vec<Field
 
 /// Names the port forwards for any destination, which also take what the Internet sends to subscribers' public addresses.
 fn wide_forward_errors(firewall: &FirewallConfig, state: &State) -> Vec<FieldError> {
-    let is_public = |pool: &&Pool| pool.nat.is_none() && model::private_block(pool.range.first).is_none();
+    let is_public =
+        |pool: &&Pool| pool.nat.is_none() && model::private_block(pool.range.first).is_none();
     let Some(pool) = state.pools().find(is_public) else { return Vec::new() };
     let mut errors = Vec::new();
     for (id, rule) in &firewall.nat {
-        if rule.enabled && rule.nat_type == NatType::Dnat && rule.interface == "core" && rule.dst_addr == "any" {
-            let why = format!("is any, so the rule would also take the traffic for the subscribers of pool {}: name the outside address", pool.name);
+        if rule.enabled
+            && rule.nat_type == NatType::Dnat
+            && rule.interface == "core"
+            && rule.dst_addr == "any"
+        {
+            let why = format!(
+                "is any, so the rule would also take the traffic for the subscribers of pool {}: name the outside address",
+                pool.name
+            );
             errors.push(FieldError::new(path(&["firewall", "nat", id, "dst_addr"]), why));
         }
     }
@@ -77,7 +85,8 @@ fn disabled_filter_errors(firewall: &FirewallConfig, state: &State) -> Vec<Field
     let mut errors = Vec::new();
     for (name, _) in firewall.aliases.iter().filter(|(_, alias)| !alias.enabled) {
         if let Some(plan) = state.plans().plans.iter().find(|plan| plan.filters.contains(name)) {
-            let why = format!("must stay enabled while the plan {} has it in its filters", plan.name);
+            let why =
+                format!("must stay enabled while the plan {} has it in its filters", plan.name);
             errors.push(FieldError::new(path(&["firewall", "aliases", name, "enabled"]), why));
         }
     }

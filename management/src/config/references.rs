@@ -89,7 +89,8 @@ pub(super) fn stranded_addresses(before: &State, after: &State) -> Vec<FieldErro
     for pool in before.pools() {
         let new = after.pool(&pool.name);
         let pppoe = (pool.group, model::GroupService::Pppoe);
-        let loses_pppoe = pool.serves(pppoe) && new.is_some_and(|new| !new.serves((new.group, model::GroupService::Pppoe)));
+        let loses_pppoe = pool.serves(pppoe)
+            && new.is_some_and(|new| !new.serves((new.group, model::GroupService::Pppoe)));
         if new.is_some() && !loses_pppoe {
             continue;
         }
@@ -102,7 +103,10 @@ pub(super) fn stranded_addresses(before: &State, after: &State) -> Vec<FieldErro
             address.is_some_and(|address| !after.pools().any(|other| other.contains(address)))
         };
         if let Some(customer) = before.subscribers().find(is_stranded) {
-            let why = format!("is needed as it is by {}: give that customer another address or pool first", customer.username);
+            let why = format!(
+                "is needed as it is by {}: give that customer another address or pool first",
+                customer.username
+            );
             errors.push(FieldError::new(path(&["pools", &pool.name]), why));
         }
     }

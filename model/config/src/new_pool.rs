@@ -423,7 +423,10 @@ mod tests {
         let typed = NewPool { nat: Typed::Without, plan: Typed::Without, rate_up, ..private() };
         assert_eq!(terms(&typed.build(&config).unwrap()), json!([null, null, "100mbit", "5mbit"]));
         let named = NewPool { on_request: true, ..private() };
-        assert_eq!(terms(&named.build(&config).unwrap()), json!([null, "home", "100mbit", "20mbit"]));
+        assert_eq!(
+            terms(&named.build(&config).unwrap()),
+            json!([null, "home", "100mbit", "20mbit"])
+        );
     }
 
     #[test]

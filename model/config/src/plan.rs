@@ -306,7 +306,8 @@ impl PlanConfig {
     fn expects(&self, direction: &ServiceParameter) -> bool {
         // The walled garden needs no rates. An additive plan is not meant to be a session's only one.
         !self.restricted
-            && (self.additive || self.parameters.contains(direction)
+            && (self.additive
+                || self.parameters.contains(direction)
                 || self.parameters.contains(&ServiceParameter::Rate))
     }
 

@@ -55,8 +55,13 @@ impl Sources<'_> {
             // A CoA or an operator may have set the rates since.
             let is_lacking = match one.kind {
                 UnusableKind::Rate => terms.has_fallback_rate(),
-                UnusableKind::Limit => DIRECTIONS.into_iter().any(|direction| terms.lacks_rate(direction)),
-                UnusableKind::Plan | UnusableKind::Filter | UnusableKind::Pool | UnusableKind::Other => true,
+                UnusableKind::Limit => {
+                    DIRECTIONS.into_iter().any(|direction| terms.lacks_rate(direction))
+                }
+                UnusableKind::Plan
+                | UnusableKind::Filter
+                | UnusableKind::Pool
+                | UnusableKind::Other => true,
             };
             if is_lacking {
                 all.push(one.clone());

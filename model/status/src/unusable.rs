@@ -19,7 +19,9 @@ pub fn advice(unusable: &UnusableValue) -> String {
             format!("For a tariff, run `bngctl plan set {value} --down RATE --up RATE`. ")
         }
         UnusableKind::Pool => format!("For addresses, run `bngctl pool add {value} NETWORK`. "),
-        UnusableKind::Limit => format!("For a shared limit, run `bngctl limit set {value} --down RATE --up RATE`. "),
+        UnusableKind::Limit => {
+            format!("For a shared limit, run `bngctl limit set {value} --down RATE --up RATE`. ")
+        }
         UnusableKind::Filter | UnusableKind::Other => String::new(),
         UnusableKind::Rate => {
             return format!(

@@ -153,7 +153,11 @@ impl State {
         Ok(())
     }
 
-    pub(super) fn remove_password(&mut self, username: &str, effects: &mut Effects) -> Result<(), Refusal> {
+    pub(super) fn remove_password(
+        &mut self,
+        username: &str,
+        effects: &mut Effects,
+    ) -> Result<(), Refusal> {
         let customer = self.subscribers.get_mut(username).ok_or(Refusal::UnknownSubscriber)?;
         Arc::make_mut(customer).password = model::Secret::default();
         effects.push(Change::SubscriberChanged(username.to_owned()));

@@ -157,14 +157,19 @@ fn configuration(
 
 /// Refuses a pool that says nothing about rates, beside one of its group that has a rate or a plan.
 fn refuse_missing_rates(check: &mut Validator, pools: &[Pool]) {
-    let (limited, others): (Vec<&Pool>, Vec<&Pool>) = pools.iter().partition(|pool| pool.rate != model::Rate::default() || pool.options.plan.is_some());
+    let (limited, others): (Vec<&Pool>, Vec<&Pool>) = pools
+        .iter()
+        .partition(|pool| pool.rate != model::Rate::default() || pool.options.plan.is_some());
     for pool in others {
         let options = &pool.options;
         if options.is_restricted || options.is_unlimited.down || options.line_share.is_some() {
             continue;
         }
         if let Some(other) = limited.iter().find(|other| other.group == pool.group) {
-            let why = format!("has no rate, unlike pool {}: give it rates, a plan, or `unlimited`", other.name);
+            let why = format!(
+                "has no rate, unlike pool {}: give it rates, a plan, or `unlimited`",
+                other.name
+            );
             check.reject(format!("config.pools.{}", pool.name), why);
         }
     }

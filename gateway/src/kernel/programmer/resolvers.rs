@@ -22,6 +22,24 @@ fn own_servers(session: &Session) -> impl Iterator<Item = IpAddr> {
     from_radius.chain(session.marks.former_dns.iter().copied().map(IpAddr::V4))
 }
 
+/// Returns the networks of the pools' ranges, each with its pool's first server.
+pub(super) fn of_pools(state: &State) -> Vec<(IpNet, IpAddr)> {
+    let mut all = Vec::new();
+    for pool in state.pools() {
+        let Some(server) = pool.dns.first() else { continue };
+        for range in pool.ranges() {
+            // The smallest network around the range takes one rule, where its exact subnets take dozens.
+            let prefix_len = (range.first.to_bits() ^ range.last.to_bits()).leading_zeros();
+            let network =
+                IpNet::new_assert(range.first.into(), u8::try_from(prefix_len).unwrap_or(32));
+            all.push((network.trunc(), IpAddr::V4(*server)));
+        }
+    }
+    // Such networks may overlap, and the first rule decides.
+    all.sort_by_key(|(network, _)| std::cmp::Reverse(network.prefix_len()));
+    all
+}
+
 impl Resolvers {
     pub(super) fn of(state: &State) -> Self {
         let mut all = BTreeSet::new();

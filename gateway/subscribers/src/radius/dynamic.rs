@@ -70,8 +70,13 @@ pub fn command(
     }
     keep_rates_under_mapped_name(session, &mut limits, state);
     // A running session cannot change its pool, but the operator may have declared the pool's name a block.
-    if let Some(name) = limits.pool.take_if(|name| state.plans().known.is_some() && state.plans().restricts(name)) {
-        limits.filter_groups.push(model::FilterGroup { attribute: attr::FRAMED_POOL.to_string(), names: vec![name.clone()] });
+    if let Some(name) =
+        limits.pool.take_if(|name| state.plans().known.is_some() && state.plans().restricts(name))
+    {
+        limits.filter_groups.push(model::FilterGroup {
+            attribute: attr::FRAMED_POOL.to_string(),
+            names: vec![name.clone()],
+        });
         limits.filters.push(name);
     }
     if let Err(cause) = check(session, &limits, usage, &unknown, state) {
@@ -103,7 +108,10 @@ pub fn command(
 /// Keeps a name that the operator has mapped from ending the session's rates, as a new plan would.
 fn keep_rates_under_mapped_name(session: &Session, limits: &mut Limits, state: &State) {
     let plans = state.plans();
-    let Some(name) = limits.plan().filter(|name| plans.get(name).is_none() && plans.explains(name)) else { return };
+    let Some(name) = limits.plan().filter(|name| plans.get(name).is_none() && plans.explains(name))
+    else {
+        return;
+    };
     let (current, _) = session.radius_plan();
     let has_unknown_name = current.is_some_and(|name| plans.get(name).is_none());
     if !plans.restricts(name) && !has_unknown_name {

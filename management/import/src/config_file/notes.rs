@@ -77,14 +77,25 @@ fn note_access(
 
 /// Writes `unlimited` for the new pools without a rate, if the group has pools with rates. A commit demands that there.
 /// Returns their names.
-fn write_unlimited(site: &mut Site, pools: &[&Pool], group: &str, candidate: &Configuration) -> Vec<String> {
+fn write_unlimited(
+    site: &mut Site,
+    pools: &[&Pool],
+    group: &str,
+    candidate: &Configuration,
+) -> Vec<String> {
     let mut existing = candidate.pools.values().filter(|pool| pool.group == group);
-    if !existing.any(|pool| pool.rate_down.is_some() || pool.rate_up.is_some() || pool.plan.is_some()) {
+    if !existing
+        .any(|pool| pool.rate_down.is_some() || pool.rate_up.is_some() || pool.plan.is_some())
+    {
         return Vec::new();
     }
     let mut names = Vec::new();
-    for pool in pools.iter().filter(|pool| !pool.is_restricted && !candidate.pools.contains_key(&pool.name)) {
-        let has_rates = site.get(&["pools", &pool.name]).is_some_and(|taken| taken.get("rate_down").or(taken.get("plan")).is_some());
+    for pool in
+        pools.iter().filter(|pool| !pool.is_restricted && !candidate.pools.contains_key(&pool.name))
+    {
+        let has_rates = site
+            .get(&["pools", &pool.name])
+            .is_some_and(|taken| taken.get("rate_down").or(taken.get("plan")).is_some());
         if !has_rates {
             site.require(&["pools", &pool.name, "rate_down"], "unlimited");
             site.require(&["pools", &pool.name, "rate_up"], "unlimited");
@@ -117,7 +128,8 @@ pub(super) fn add(
     note_access(site, &pools, text, |_, pool| !pool.is_default && !is_next(pool, &pools));
 
     let unlimited = write_unlimited(site, &pools, group, candidate);
-    let text = "These pools are unlimited for subscribers without a rate or a plan, as on the old gateway";
+    let text =
+        "These pools are unlimited for subscribers without a rate or a plan, as on the old gateway";
     note_access(site, &pools, text, |_, pool| unlimited.contains(&pool.name));
 
     let text = "These pools are restricted to the walled garden, since a firewall rule drops their addresses";

@@ -399,7 +399,8 @@ impl Draft {
             Field::Phone => request.phone = Some(text.to_owned()),
             Field::MaxSessions if is_blank(text) => {}
             Field::MaxSessions => {
-                let count = text.parse().map_err(|_| CellError::Other("is not a number of sessions"))?;
+                let count =
+                    text.parse().map_err(|_| CellError::Other("is not a number of sessions"))?;
                 request.max_sessions = Some(count);
             }
             Field::Email => request.email = Some(text.to_owned()),

@@ -145,7 +145,11 @@ async fn try_set_state(
     // Sessions beyond the entry's limit end on their own, since they cannot authenticate again.
     sessions.truncate(DocumentBatch::ALSO_MAX - write.also.len());
     // The session of an operator's static subscriber does not end. It is restricted instead.
-    sessions.retain(|id| state.session(*id).is_some_and(|own| own.is_first_packet_login() || !matches!(own.kind, model::SessionKind::Static(_))));
+    sessions.retain(|id| {
+        state.session(*id).is_some_and(|own| {
+            own.is_first_packet_login() || !matches!(own.kind, model::SessionKind::Static(_))
+        })
+    });
     for session in &sessions {
         write.also.push(Command::Disconnect { session: *session, reason: DownReason::AdminReset });
     }
@@ -263,7 +267,10 @@ pub async fn put_local_user(
         && state.subscriber(&username).is_some_and(|stored| !stored.password.expose().is_empty())
     {
         if login == api::types::config::LoginOrder::Local {
-            return Err(ApiError::invalid("password", "can be empty only if RADIUS checks the logins"));
+            return Err(ApiError::invalid(
+                "password",
+                "can be empty only if RADIUS checks the logins",
+            ));
         }
         write.also.push(Command::RemovePassword(username.clone()));
     }

@@ -64,7 +64,8 @@ fn a_pool_with_a_fixed_address_cannot_be_deleted() {
     let (mut state, mut tree) = site();
     let address = Some([100, 64, 0, 9].into());
     let password = model::Secret::new("x");
-    let customer = model::Subscriber { username: "ann".into(), address, password, ..Default::default() };
+    let customer =
+        model::Subscriber { username: "ann".into(), address, password, ..Default::default() };
     run(&mut state, Command::PutSubscriber(customer));
     tree["pools"]["home"]["service"] = json!("dhcp");
     assert_eq!(refused(&state, &tree), ["pools.home"]);

@@ -57,7 +57,8 @@ fn restricts(state: &State, plan: &str) -> bool {
 }
 
 fn names_plan_or_rate(request: &LocalUserRequest) -> bool {
-    request.plan.as_ref().is_some_and(|name| !name.is_empty()) || request.rate_down.or(request.rate_up).is_some()
+    request.plan.as_ref().is_some_and(|name| !name.is_empty())
+        || request.rate_down.or(request.rate_up).is_some()
 }
 
 /// Returns whether a row would let a new customer in with neither a plan nor rates.
@@ -156,7 +157,8 @@ impl ImportPlan {
         };
 
         // Beside rows with plans or rates, an empty cell is a gap in the list. It matters where the pool sets no limit.
-        let has_gaps = present_columns.is_table && rows.iter().any(|row| names_plan_or_rate(&row.request));
+        let has_gaps =
+            present_columns.is_table && rows.iter().any(|row| names_plan_or_rate(&row.request));
         let open_pool = if has_gaps { crate::config::pool_without_rate(state) } else { None };
 
         let total = rows.len();

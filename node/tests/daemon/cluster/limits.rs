@@ -83,7 +83,12 @@ async fn any_node_shows_a_limit_and_its_congestion_survives_a_failover() {
         "dsl": { "parent": "site", "usernames": ["dsl1"] },
     });
     commit(&witness, "limits", limits).await;
-    commit(&witness, "plans.gold", json!({ "rate_down": "50M", "rate_up": "10M", "guaranteed_down": "40M" })).await;
+    commit(
+        &witness,
+        "plans.gold",
+        json!({ "rate_down": "50M", "rate_up": "10M", "guaranteed_down": "40M" }),
+    )
+    .await;
     commit(&witness, "pools.p.plan", json!("gold")).await;
     check_members(&witness).await;
     let problems = witness.diagnose().await.unwrap().data.problems;

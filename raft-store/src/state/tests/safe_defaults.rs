@@ -225,7 +225,10 @@ fn a_plan_without_rates_leaves_those_of_the_pools_plan() {
     let filtered = model::Plan { name: "kids".into(), ..model::Plan::default() };
     c.done(put([plan("gold", 100), filtered], KnownNames::default()));
     let session = c.up(login(1, "ann", naming("kids")));
-    let mut pool = model::Pool { rate: model::Rate::default(), ..c.state.pool(&session.pool).unwrap().clone() };
+    let mut pool = model::Pool {
+        rate: model::Rate::default(),
+        ..c.state.pool(&session.pool).unwrap().clone()
+    };
     pool.options.plan = Some("gold".into());
     c.done(Command::PutPool(pool));
     assert_eq!(c.state.session(session.id).unwrap().effective.rate.down_bps, 100);
@@ -234,7 +237,10 @@ fn a_plan_without_rates_leaves_those_of_the_pools_plan() {
 #[test]
 fn a_password_is_removed_and_the_rest_of_the_record_stays() {
     let mut c = cluster_with_gold();
-    c.done(Command::PutSubscriber(Subscriber { password: model::Secret::new("x"), ..customer("ann", "gold") }));
+    c.done(Command::PutSubscriber(Subscriber {
+        password: model::Secret::new("x"),
+        ..customer("ann", "gold")
+    }));
     c.done(Command::RemovePassword("ann".to_owned()));
     let ann = c.state.subscriber("ann").unwrap();
     assert_eq!((ann.password.expose(), &*ann.plan), ("", "gold"));

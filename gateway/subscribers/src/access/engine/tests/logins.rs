@@ -590,7 +590,8 @@ fn a_mapped_name_blocks_beside_a_plan_and_never_takes_the_rates_away() {
     for (attribute, name, want) in rows {
         let limits = accept_of(&[(attribute, name)]).limits;
         let at = (model::Usage::default(), fixture.state.time());
-        let (command, _) = crate::radius::dynamic::command(&fixture.only_session(), limits, at, &fixture.state);
+        let (command, _) =
+            crate::radius::dynamic::command(&fixture.only_session(), limits, at, &fixture.state);
         fixture.run(command.unwrap());
         let effective = fixture.only_session().effective.clone();
         assert_eq!((effective.restriction, effective.rate.down_bps), (want, 20_000_000), "{name}");
