@@ -588,7 +588,9 @@ fn a_mapped_name_blocks_beside_a_plan_and_never_takes_the_rates_away() {
         (FRAMED_POOL, "expired", blocked),
     ];
     for (attribute, name, want) in rows {
-        let limits = accept_of(&[(attribute, name)]).limits;
+        let accept = accept_of(&[(attribute, name)]);
+        // A CoA has its pool among the limits.
+        let limits = ::radius::Limits { pool: accept.pool, ..accept.limits };
         let at = (model::Usage::default(), fixture.state.time());
         let (command, _) =
             crate::radius::dynamic::command(&fixture.only_session(), limits, at, &fixture.state);
