@@ -161,6 +161,8 @@ impl NewPool {
         };
         let plan = choose(plan, &continued, "plans", |pool| &pool.plan);
         pool.plan = settled(plan, PoolSetting::Plan, &mut questions);
+        // A typed plan with both rates hides those of the pool, so there is nothing to inherit or to ask.
+        let continued = if self.has_plan_with_rates(config) { Vec::new() } else { continued };
         let down = choose(&self.rate_down, &continued, "download rates", |pool| &pool.rate_down);
         pool.rate_down = settled(down, PoolSetting::RateDown, &mut questions);
         let up = choose(&self.rate_up, &continued, "upload rates", |pool| &pool.rate_up);
@@ -187,6 +189,12 @@ impl NewPool {
     /// Returns whether a rate is typed, which an inherited plan would hide.
     fn has_typed_rates(&self) -> bool {
         self.rate_down != Typed::Nothing || self.rate_up != Typed::Nothing
+    }
+
+    fn has_plan_with_rates(&self, config: &Configuration) -> bool {
+        let Typed::Value(name) = &self.plan else { return false };
+        // The commit refuses an unknown plan, and names the nearest one.
+        config.plans.get(name).is_none_or(|plan| plan.rate_down.is_some() && plan.rate_up.is_some())
     }
 
     /// Returns the default pools that are most like the new one.
