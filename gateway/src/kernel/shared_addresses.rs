@@ -5,8 +5,8 @@
 //! ports up to `nat.last_port`.
 
 use super::own_addresses::OwnAddresses;
-use config::firewall::NatType;
-use config::{Configuration, FieldError, RadiusConfig, RadiusSource, path};
+use config::firewall::{NatType, RuleAction};
+use config::{Configuration, FieldError, Network, RadiusConfig, RadiusSource, path};
 use context::node_config::Config;
 use context::settings::running;
 use context::{NodeContext, clock};
@@ -106,7 +106,7 @@ impl<'a> Host<'a> {
         Some(network.trunc())
     }
 
-    /// Refuses the DNS servers and the hosts of the walled garden that are on the management network.
+    /// Refuses the hosts on the management network that a pool, the walled garden or a rule is to open to subscribers.
     fn management_errors(&self, state: &State, config: &Configuration) -> Vec<FieldError> {
         let Some(management) = self.management_network() else { return Vec::new() };
         let mut hosts = Vec::new();
@@ -117,6 +117,20 @@ impl<'a> Host<'a> {
         }
         let [allowed, _] = config.walled_garden.networks();
         hosts.extend(allowed.into_iter().map(|host| ("walled_garden.allowed".to_owned(), host)));
+        for (id, rule) in &config.firewall.rules {
+            // A rule for another interface or source may be meant for operators, as on a VPN.
+            let is_for_subscribers = match rule.interface.as_deref() {
+                Some(interface) => interface == "access",
+                None => rule.src_addr == "any",
+            };
+            if rule.enabled
+                && rule.action == RuleAction::Pass
+                && is_for_subscribers
+                && let Some(host) = Network::from(rule.dst_addr.as_str()).exact()
+            {
+                hosts.push((path(&["firewall", "rules", id, "dst_addr"]), host));
+            }
+        }
         let mut errors = Vec::new();
         for (at, host) in hosts {
             if management.contains(&host) {
@@ -285,5 +299,40 @@ async fn run(context: NodeContext) {
         })
         .await;
         clock::until(Some(clock::now() + INTERVAL)).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    const NODE: &str = r#"
+        node = { name = "bng1", role = "data", data_dir = "/var/lib/bngd" }
+        cluster = { address = "10.255.0.1" }
+        dataplane = { core = "eth2", access = [{ interface = "eth1", group = "south", port = 1 }] }
+    "#;
+
+    #[test]
+    fn nothing_on_a_dedicated_management_network_can_be_opened_to_subscribers() {
+        let node = Config::parse(NODE, "bngd.toml".as_ref()).unwrap();
+        let settings = json!({
+            "walled_garden": { "allowed": ["10.255.0.80", "192.0.2.80"] },
+            "firewall": { "rules": {
+                "portal": { "action": "pass", "dst_addr": "10.255.0.80" },
+                "staff": { "action": "pass", "interface": "wg0", "dst_addr": "10.255.0.0/24" },
+                "wide": { "action": "pass", "dst_addr": "10.0.0.0/8" },
+            } },
+        });
+        let settings: Configuration = serde_json::from_value(settings).unwrap();
+        let refused = |interface: &str| {
+            let addresses = vec![(interface.to_owned(), "10.255.0.1/24".parse().unwrap())];
+            let host = Host { config: &node, addresses, ephemeral: EphemeralPorts::read() };
+            let errors = host.management_errors(&State::new(), &settings);
+            Vec::from_iter(errors.into_iter().map(|error| error.path))
+        };
+        assert_eq!(refused("eth0"), ["walled_garden.allowed", "firewall.rules.portal.dst_addr"]);
+        // Management over the core port has no network of its own.
+        assert_eq!(refused("eth2"), [""; 0]);
     }
 }
