@@ -464,6 +464,8 @@ fn restriction(label: &str) -> &str {
         "reject" => "a reject from RADIUS",
         "unusable" => "a reply from RADIUS that cannot be honoured",
         "customer" => "another customer record of the same session",
+        "disallowed" => "`policy disallow`, which `bngctl policy allow` lifts",
+        "banned" => "a ban of its address",
         other => other,
     }
 }

@@ -534,7 +534,7 @@ pub struct StateChanged {
     pub state: UserState,
     /// Number of sessions that were terminated.
     pub ended: usize,
-    /// What keeps an active customer in the walled garden, in the words of a session's `restricted`.
+    /// What still blocks an active customer: a value of a session's `restricted`, or `disallowed` or `banned`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub restricted_by: Vec<String>,
 }

@@ -168,6 +168,17 @@ ADDRESS  TYPE  ALLOWED  STATE  MAC  BOUND  INTERFACE  GROUP  DOWN  UP
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn enable_names_a_ban_and_a_disallowed_address() {
+    let site = Site::start().await;
+    let host = "10.64.9.4";
+    site.ok(&["policy", "allow", host]);
+    site.ok(&["policy", "disallow", host]);
+    site.ok(&["policy", "ban", host]);
+    let enabled = site.ok(&["subscriber", "enable", host]);
+    assert!(enabled.contains("a ban of its address, and by `policy disallow`"), "{enabled}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn usage_from_a_day_that_is_no_longer_kept_is_refused() {
     let site = Site::start().await;
     let refusal = site.fails(6, &["subscriber", "usage", "--from", "2020-01-01", "--total"]);

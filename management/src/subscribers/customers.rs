@@ -201,7 +201,18 @@ pub async fn restrictions(state: &Arc<State>, name: &str) -> Result<Vec<String>,
             causes.push(model::Restriction::Pool);
         }
     }
-    let labels = BTreeSet::from_iter(causes.into_iter().map(model::Restriction::label));
+    let mut labels = BTreeSet::from_iter(causes.into_iter().map(model::Restriction::label));
+    for session in ids.iter().filter_map(|id| state.session(*id)) {
+        if !session.kind.is_allowed() {
+            labels.insert("disallowed");
+        }
+        if state
+            .bans()
+            .any(|ban| ban.scope == model::BanScope::All && ban.network.contains(session.address))
+        {
+            labels.insert("banned");
+        }
+    }
     Ok(labels.into_iter().map(str::to_owned).collect())
 }
 
