@@ -15,6 +15,7 @@ mod convert;
 mod defaults;
 mod delta;
 mod direct;
+mod emptied_lists;
 mod firewall;
 mod interfaces;
 mod l2tp;

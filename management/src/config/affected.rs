@@ -45,7 +45,21 @@ pub(super) fn new_warnings(state: &State, compiled: &Compiled) -> Vec<FieldError
         .chain(guarantees)
         .chain(super::limits::departures(config, state))
         .chain(unknown_clients_warning(state, running, config))
+        .chain(lost_nat_warnings(state, after))
         .collect()
+}
+
+/// Names the pools of private addresses that lose their CGNAT. That is right only if a router in the core takes it over.
+fn lost_nat_warnings(before: &State, after: &State) -> Vec<FieldError> {
+    let mut warnings = Vec::new();
+    for pool in after.pools().filter(|pool| pool.nat.is_none()) {
+        let had_nat = before.pool(&pool.name).is_some_and(|old| old.nat.is_some());
+        if had_nat && model::private_block(pool.range.first).is_some() {
+            let text = "is gone: the pool's private addresses reach the Internet only if another router translates them";
+            warnings.push(pool_warning(pool, "nat", text.to_owned()));
+        }
+    }
+    warnings
 }
 
 /// Counts the DHCP clients that go offline because the cluster begins to admit only its own customers.

@@ -156,8 +156,9 @@ pub(super) fn compiled(tree: &Tree, state: &State) -> Result<Compiled, Vec<Field
     let after = simulate(state, &commands);
     let mut errors = super::limits::guarantee_errors(tree, &config, state, &after);
     errors.extend(new_mistakes(&json, &config, &running, state, &after));
-    // An unconfirmed commit that has added a rate must still roll back.
+    // An unconfirmed commit that has added a rate or a list must still roll back.
     if !super::confirm::is_rolling_back(state) {
+        errors.extend(super::emptied_lists::errors(&config, state, &after));
         errors.extend(super::missing_rates::errors(&config, state, &after));
         errors.extend(super::references::stranded_addresses(state, &after));
     }

@@ -129,3 +129,33 @@ fn a_plan_keeps_its_filters_and_a_port_forward_spares_public_subscribers() {
     });
     assert_eq!(refused(&state, &settings), ["firewall.nat.x.dst_addr"]);
 }
+
+#[test]
+fn a_list_of_allowed_networks_cannot_be_emptied_unless_it_allowed_all() {
+    let purenas = |allowed: &[&str]| json!({ "key": "0123456789abcdef", "allowed": allowed });
+    let state = stored(
+        &json!({ "api": { "allowed": ["10.1.0.0/24"], "purenas": purenas(&["10.1.0.7"]) } }),
+    );
+    let emptied = json!({ "api": { "purenas": purenas(&[]) } });
+    assert_eq!(refused(&state, &emptied), ["api.allowed", "api.purenas.allowed"]);
+    assert_eq!(refused(&state, &json!({ "api": { "allowed": ["10.0.0.0/8"] } })), [""; 0]);
+
+    let open = stored(&json!({ "api": { "allowed": ["0.0.0.0/0", "::/0"] } }));
+    assert_eq!(refused(&open, &json!({})), [""; 0]);
+}
+
+#[test]
+fn a_pool_with_sessions_keeps_a_dns_server_and_says_when_it_loses_cgnat() {
+    let mut state = cluster();
+    let mut with_dns = tree();
+    with_dns["pools"]["home"]["dns"] = json!(["192.0.2.53"]);
+    commit(&mut state, &with_dns);
+    assert_eq!(refused(&state, &json!({})), [""; 0]);
+    start_session(&mut state, radius_login(1, model::Terms::default()));
+    assert_eq!(refused(&state, &json!({})), ["pools.home.dns"]);
+
+    with_dns["pools"]["home"].as_object_mut().unwrap().remove("nat");
+    let (warnings, errors) = crate::config::affected::validate(&with_dns.into(), &state);
+    assert_eq!(errors, []);
+    assert!(warnings.iter().any(|warning| warning.path == "pools.home.nat"), "{warnings:?}");
+}
