@@ -4,6 +4,7 @@
 use super::writes::Commit;
 use super::{Site, TIMEOUT, WITNESS};
 use crate::aaa::{SECRET, server};
+use crate::access::PRIVATE_POOL;
 use crate::lab::cluster::{PASSWORD, eventually, user_name};
 use crate::lab::freeradius::FreeRadius;
 use anyhow::{Context as _, Result, bail, ensure};
@@ -36,7 +37,9 @@ impl Site {
 
         let cluster = &self.lab.cluster;
         cluster.request(async |c| c.remove_local_user(&name).await).await?;
-        let request = LocalUserRequest { plan: Some(LABEL.to_owned()), ..Default::default() };
+        // The former release clears the pool of a request that omits it.
+        let pool = Some(PRIVATE_POOL.to_owned());
+        let request = LocalUserRequest { plan: Some(LABEL.to_owned()), pool, ..Default::default() };
         cluster.request(async |c| c.put_local_user(&user_name(LABELLED), &request).await).await?;
         self.log_in_again(&[BY_RADIUS]).await?;
         Ok(radius)

@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 /// Pause between two writes through one node.
 const WRITE_INTERVAL: Duration = Duration::from_millis(300);
 /// Keys of the newest level, with valid values.
-const NEW_SETTINGS: &[(u32, &str, &str)] = &[(15, "radius.ignored", "harmless")];
+const NEW_SETTINGS: &[(u32, &str, &str)] = &[(15, "migration.old_networks", "198.18.200.0/24")];
 
 /// The users whose creation a node has acknowledged, as they must read back.
 type Acknowledged = Arc<Mutex<Vec<LocalUser>>>;
