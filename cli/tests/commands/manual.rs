@@ -97,6 +97,8 @@ async fn commit_examples() {
     let site = Site::start_with(request, 0).await;
     add(&site, "bng2", &[]).await;
     site.ok(&["config", "set", "firewall.countries_file", COUNTRIES]);
+    // `setup` and `cluster init` fill this list, and a rollback cannot empty it again.
+    site.ok(&["config", "set", "api.allowed", "10.255.0.0/24"]);
     site.ok(&["config", "commit"]);
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
     let (mut count, mut invalid) = (0, Vec::new());

@@ -53,7 +53,7 @@ rate  50M down, unlimited up";
             (2, "pool add x 100.72.1.0/22", "type 100.72.0.0/22"),
             (5, "pool add x 100.72.0.0/22 --group north", "there is no group north"),
             (6, "pool add homes 100.72.0.0/22", "exists already"),
-            (6, "pool add x 100.70.1.0/24 --on-request", "overlap"),
+            (6, "pool add x 100.70.1.0/24 --on-request --plan gold", "overlap"),
             (6, "pool add x 100.72.0.0/22 --on-request --plan tin", "there is no plan"),
             (5, "pool delete x", "there is no pool x"),
             (6, "pool delete res", "session"),

@@ -145,17 +145,19 @@ fn a_list_of_allowed_networks_cannot_be_emptied_unless_it_allowed_all() {
 }
 
 #[test]
-fn a_pool_with_sessions_keeps_a_dns_server_and_says_when_it_loses_cgnat() {
+fn a_pool_with_sessions_keeps_its_dns_servers_and_its_cgnat() {
     let mut state = cluster();
     let mut with_dns = tree();
     with_dns["pools"]["home"]["dns"] = json!(["192.0.2.53"]);
     commit(&mut state, &with_dns);
+    let mut without_nat = with_dns;
+    without_nat["pools"]["home"].as_object_mut().unwrap().remove("nat");
+
     assert_eq!(refused(&state, &json!({})), [""; 0]);
+    let (warnings, _) = crate::config::affected::validate(&without_nat.clone().into(), &state);
+    assert!(warnings.iter().any(|warning| warning.path == "pools.home.nat"), "{warnings:?}");
+
     start_session(&mut state, radius_login(1, model::Terms::default()));
     assert_eq!(refused(&state, &json!({})), ["pools.home.dns"]);
-
-    with_dns["pools"]["home"].as_object_mut().unwrap().remove("nat");
-    let (warnings, errors) = crate::config::affected::validate(&with_dns.into(), &state);
-    assert_eq!(errors, []);
-    assert!(warnings.iter().any(|warning| warning.path == "pools.home.nat"), "{warnings:?}");
+    assert_eq!(refused(&state, &without_nat), ["pools.home"]);
 }
