@@ -352,6 +352,12 @@ impl Site {
             "--vrid {VRID} --core-address {CORE_VIP} --ipv6 2001:db8:6000::/36 --radius {TARGET} --radius-secret {SECRET}"
         );
         operator.run(0, &format!("bngctl setup --access acc --dns {TARGET} {flags}"))?;
+        // The lab's Internet is the RADIUS server's host, which is closed to subscribers. The guide needs no such rule.
+        let rule = format!(r#"{{"action": "pass", "dst_addr": "{TARGET}"}}"#);
+        shell(
+            first,
+            &format!("bngctl config set firewall.rules.lab '{rule}'; bngctl config commit"),
+        )?;
         let subscribers = Subscribers::start(Plan {
             private: 1,
             is_dhcp_private: true,
