@@ -277,15 +277,12 @@ async fn purenas_unshape(
     Path(ip): Path<String>,
 ) -> Done<PureNasOutput> {
     let ip = address(&ip)?;
-    let state = api.read(api::ReadLevel::Linearizable).await.ok();
-    let session = state.as_ref().and_then(|state| {
-        let session = state.session_by_address(ip)?;
-        state
-            .named_plan(session.authorisation.as_deref(), state.customer_of(session))
-            .map(|_| session.id)
-    });
+    let state = api.read(ReadLevel::Linearizable).await?;
     // PureNAS has no plans. For a subscriber who has one, no shaping of its own means the plan's rates.
-    if let Some(id) = session {
+    if let Some(session) = state.session_by_address(ip)
+        && state.named_plan(session.authorisation.as_deref(), state.customer_of(session)).is_some()
+    {
+        let id = session.id;
         let done =
             crate::operations::subscribers::reset_subscriber_rate(caller, api, PathArg(id)).await;
         return output(done, &format!("UNSHAPED: {ip}"));
