@@ -182,6 +182,22 @@ pub async fn session_ids(
     .await
 }
 
+/// Returns what in a customer's record puts it in the walled garden.
+pub fn record_restrictions(state: &State, customer: &Subscriber) -> Vec<model::Restriction> {
+    let mut causes = Vec::new();
+    if customer.is_restricted {
+        causes.push(model::Restriction::Customer);
+    }
+    if state.named_plan(None, Some(customer)).is_some_and(|plan| plan.is_restricted) {
+        causes.push(model::Restriction::Plan);
+    }
+    let pool = customer.pool.as_ref().and_then(|pool| state.pool(pool));
+    if pool.is_some_and(|pool| pool.options.is_restricted) {
+        causes.push(model::Restriction::Pool);
+    }
+    causes
+}
+
 /// Returns what restricts a customer's sessions. For a customer who is offline, it is what will restrict the next one.
 ///
 /// # Errors
@@ -193,13 +209,7 @@ pub async fn restrictions(state: &Arc<State>, name: &str) -> Result<Vec<String>,
     if ids.is_empty()
         && let Some(customer) = state.customer(name)
     {
-        if state.named_plan(None, Some(customer)).is_some_and(|plan| plan.is_restricted) {
-            causes.push(model::Restriction::Plan);
-        }
-        let pool = customer.pool.as_ref().and_then(|pool| state.pool(pool));
-        if pool.is_some_and(|pool| pool.options.is_restricted) {
-            causes.push(model::Restriction::Pool);
-        }
+        causes.extend(record_restrictions(state, customer));
     }
     let mut labels = BTreeSet::from_iter(causes.into_iter().map(model::Restriction::label));
     for session in ids.iter().filter_map(|id| state.session(*id)) {

@@ -205,6 +205,7 @@ pub(crate) async fn freeradius_authorize(
     if let Some(offered) = offered
         && let Some(account) = users::account(&state, offered.username(), now)
         && offered.verify(account.password.expose())
+        && !is_restricted(&state, offered.username())
     {
         let body = Authorized { auth_type: "Accept".to_owned(), reply: account.accept };
         return Ok(Json(body).into_response());
@@ -214,6 +215,12 @@ pub(crate) async fn freeradius_authorize(
         return Ok((StatusCode::UNAUTHORIZED, Json(body)).into_response());
     }
     Ok(StatusCode::OK.into_response())
+}
+
+/// Returns whether a customer belongs in the walled garden. Another NAS has none, and would give full service.
+fn is_restricted(state: &raft_store::State, username: &str) -> bool {
+    let Some(customer) = state.subscriber_by_login(username) else { return false };
+    !management::subscribers::customers::record_restrictions(state, customer).is_empty()
 }
 
 /// Fields of an authentication request.

@@ -152,6 +152,25 @@ async fn a_refused_user_gets_an_empty_response_or_a_reject() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_customer_of_the_walled_garden_is_refused() {
+    let site = start_with_ann().await;
+    site.set(&[("plans.due.restricted", json!(true))]).await;
+    let admin = site.token("admin", "tandem-dev").await;
+    let rows = [
+        (json!({ "state": "restricted" }), false),
+        (json!({ "state": "active" }), true),
+        (json!({ "plan": "due" }), false),
+    ];
+    for (change, is_accepted) in rows {
+        let changed = site.call(&admin, "PUT", "subscribers/users/ann", &[], &change).await;
+        assert_eq!(changed.status, 200, "{}", changed.body);
+        let reply =
+            json(&site, "authorize", r#"{"username":"ann","password":"correct horse"}"#).await;
+        assert_eq!(reply.status_and_text().1.contains("Accept"), is_accepted, "{change}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_the_dialect_token_is_accepted_and_only_for_the_dialect() {
     let site = Site::start(&[]).await;
     let call = async |path: &str, credential: Option<&str>| {
