@@ -56,8 +56,9 @@ pub const CUSTOMERS_MAX: usize = 100_000;
 const ERRORS_MAX: usize = 100;
 const NO_HEADER: &str = "has no header: start it with a row such as username,password,rate_down,rate_up,address,plan,state, \
      or name the usernames' column with --column TITLE=username, or the file's encoding with --encoding";
-const NO_STATES: &str =
-    "the file has no states: rows that are coloured or hidden are imported like all others";
+const NO_STATES: &str = "the file has no states: coloured rows are imported like all others";
+const HIDDEN_ROW: &str = "is hidden, and the file has no states, so it may be a former customer: show all rows, and delete \
+     those that are not to be imported";
 
 /// One customer in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -258,6 +259,9 @@ impl CustomerFile {
         // An office may mark its blocked customers only by how their rows look.
         if is_workbook && !columns.has_states() {
             file.warnings.push(|| NO_STATES.to_owned());
+            if let Some(line) = workbook::first_hidden_row(bytes)? {
+                file.errors.push(line, "", HIDDEN_ROW.to_owned());
+            }
         }
 
         let mut header_errors = columns.option_errors(&options);

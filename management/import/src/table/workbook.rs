@@ -2,9 +2,10 @@
 
 use super::{COLUMNS_MAX, ROWS_MAX, Row, Table, TableError};
 use calamine::{DataRef, Reader as _, SheetType, SheetVisible, Xlsx};
+use quick_xml::events::Event;
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::io::{Cursor, Read as _};
+use std::io::{BufRead, BufReader, Cursor, Read as _};
 use zip::ZipArchive;
 
 /// Maximum size of a workbook's unpacked parts, and of the text of its cells.
@@ -70,6 +71,50 @@ fn check_size(bytes: &[u8]) -> Result<(), TableError> {
         }
     }
     Ok(())
+}
+
+/// Returns the number of the first row that has a value and is hidden, by hand or by a filter. calamine does not tell.
+///
+/// The workbook must have passed [`read`], which bounds its size.
+pub(crate) fn first_hidden_row(bytes: &[u8]) -> Result<Option<u64>, TableError> {
+    let mut archive = ZipArchive::new(Cursor::new(bytes)).map_err(damaged)?;
+    for index in 0..archive.len() {
+        let part = archive.by_index(index).map_err(damaged)?;
+        let name = part.name_raw().to_ascii_lowercase();
+        if name.starts_with(b"xl/worksheets/")
+            && name.ends_with(b".xml")
+            && let Some(line) = hidden_row_in(BufReader::new(part)).map_err(damaged)?
+        {
+            return Ok(Some(line));
+        }
+    }
+    Ok(None)
+}
+
+fn hidden_row_in(sheet: impl BufRead) -> Result<Option<u64>, quick_xml::Error> {
+    let mut reader = quick_xml::Reader::from_reader(sheet);
+    let mut buffer = Vec::new();
+    let mut line: u64 = 0;
+    let mut is_hidden = false;
+    loop {
+        buffer.clear();
+        let event = reader.read_event_into(&mut buffer)?;
+        if event == Event::Eof {
+            return Ok(None);
+        }
+        let Event::Start(element) = event else { continue };
+        match element.local_name().as_ref() {
+            "row" => {
+                let number = element.try_get_attribute("r")?.and_then(|r| r.value.parse().ok());
+                line = number.unwrap_or(line.saturating_add(1));
+                let hidden = element.try_get_attribute("hidden")?;
+                is_hidden = hidden.is_some_and(|hidden| matches!(&*hidden.value, "1" | "true"));
+            }
+            // A cell has a value or an inline string.
+            "v" | "is" if is_hidden => return Ok(Some(line)),
+            _ => {}
+        }
+    }
 }
 
 /// Returns a cell as a CSV export would have it, with dates as YYYY-MM-DD.

@@ -203,6 +203,25 @@ fn a_workbook_without_states_gets_a_warning() {
 }
 
 #[test]
+fn a_hidden_row_is_refused_unless_the_file_says_its_state() {
+    let cases = [
+        (
+            "Login,Password\na,x",
+            r#"<row r="7" hidden="1"><c><v>1001</v></c></row>"#,
+            vec!["line 7"],
+        ),
+        ("Login,Password\na,x", r#"<row hidden="true"><c s="1"/></row>"#, vec![]),
+        ("Status,Login\non,a", &rows("on,b").replace("<row>", r#"<row hidden="1">"#), vec![]),
+    ];
+    for (shown, hidden, want) in cases {
+        let book = workbook(&[("List", rows(shown) + hidden)], "");
+        let file = CustomerFile::read(&book, &ImportQuery::default(), NOW).unwrap();
+        let places = Vec::from_iter(file.errors.to_list().into_iter().map(|error| error.path));
+        assert_eq!(places, want, "{hidden}");
+    }
+}
+
+#[test]
 fn a_row_that_is_struck_through_is_no_active_customer() {
     let list = "Login,Password,Status,Phone\n~a,~x,~active,~1\n~b,x,active,2\nc,x,active,~3\n\
                 ~d,~old,~active,~4\nd,new,active,4";
