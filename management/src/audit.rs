@@ -1,9 +1,11 @@
 //! Audited writes. A change and its audit record share one Raft log entry, so neither exists without the other.
 
 mod contact;
+mod expiry;
 mod record;
 
 pub use contact::erase_stored;
+pub use expiry::expire_oldest;
 pub(crate) use record::counts;
 pub use record::page;
 

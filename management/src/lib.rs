@@ -48,6 +48,7 @@ pub fn start(member: &Arc<Member>) {
     let weak = Arc::downgrade(member);
     context.supervise("configuration", config::watch);
     context.supervise("audit erasure", audit::erase_stored);
+    context.supervise("audit expiry", audit::expire_oldest);
     context.supervise("webhooks", webhook::run);
     context.supervise("health checks", move |context| health::run(weak.clone(), context));
     context.supervise("email", mail::run);

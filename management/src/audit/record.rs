@@ -4,7 +4,7 @@ use super::{Actor, AuditEvent, contact};
 use api::types::{AuditEntry, AuditKind};
 use api::url_mask::{mask_url, mask_urls_in};
 use context::settings::document;
-use model::{Collection, UnixMs};
+use model::{Collection, UnixMs, WhenFull};
 use raft_store::{DocKey, Document, DocumentOp, Expect, State};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -133,6 +133,18 @@ impl AuditDoc {
         } else {
             AuditKind::of(&self.action)
         }
+    }
+
+    /// Returns whether the retention period of the record's kind is over.
+    pub(super) fn is_expired(&self, written_at: UnixMs, now: UnixMs) -> bool {
+        let WhenFull::DropFromLargest { retention_days } =
+            collection(self.kind()).limits().when_full
+        else {
+            return false;
+        };
+        let age_s =
+            now.as_secs().saturating_sub(self.recorded_at_s.unwrap_or(written_at.as_secs()));
+        age_s > u64::from(retention_days) * 86_400
     }
 
     /// Returns the operation that stores this as a new record.

@@ -74,3 +74,24 @@ async fn contact_details_that_an_older_release_stored_are_masked_and_then_erased
     assert!(!has_contact(&context.store.state()));
     assert_eq!(newest().await, shown, "the record keeps its time");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn audit_records_of_the_oldest_releases_expire_with_their_kind() {
+    let site = Site::start(&[]).await;
+    let context = site.daemon.member.get().unwrap().context.clone();
+    // Logins are kept for one year, and changes for three.
+    let two_years_ago_s = context.store.now().as_secs() - 730 * 86_400;
+    for (key, action) in [("1", "login"), ("2", "role.create")] {
+        let record = json!({
+            "actor": "eve", "role": "admin", "credential": "token", "address": null, "request_id": "", "node": "n1",
+            "action": action, "object": "x", "before": null, "after": null, "outcome": "done", "recorded_at_s": two_years_ago_s,
+        });
+        site.put_document(Collection::Audit, key, &record).await;
+    }
+    // The node's own task may have looked before the records were written.
+    let task = tokio::spawn(management::audit::expire_oldest(context.clone()));
+    let has = |key| context.store.state().document(Collection::Audit, key).is_some();
+    crate::support::trio::eventually("the login has expired", || (!has("1")).then_some(())).await;
+    assert!(has("2"));
+    task.abort();
+}
