@@ -160,7 +160,7 @@ pub(super) fn compiled(tree: &Tree, state: &State) -> Result<Compiled, Vec<Field
     if !super::confirm::is_rolling_back(state) {
         errors.extend(super::emptied_lists::errors(&config, state, &after));
         errors.extend(super::missing_rates::errors(&config, state, &after));
-        errors.extend(super::references::stranded_addresses(state, &after));
+        errors.extend(super::references::stranded_customers(state, &after));
     }
     if errors.is_empty() {
         Ok(Compiled { config, new_firewall, commands, after })

@@ -3,7 +3,7 @@
 use super::tree::{self, Tree};
 use api::types::config::path;
 use api::types::{Configuration, FieldError};
-use model::{PlanSet, UnixMs};
+use model::{GroupService, PlanSet, Pool, Subscriber, UnixMs};
 use raft_store::{NameInUse, State};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -84,25 +84,17 @@ fn copy(from: &Tree, to: &mut Tree, keys: &[&str]) {
 }
 
 /// Refuses to take from a customer the pool in which it has its fixed address, or the pool's service of PPPoE.
-pub(super) fn stranded_addresses(before: &State, after: &State) -> Vec<FieldError> {
+pub(super) fn stranded_customers(before: &State, after: &State) -> Vec<FieldError> {
     let mut errors = Vec::new();
     for pool in before.pools() {
-        let new = after.pool(&pool.name);
-        let pppoe = (pool.group, model::GroupService::Pppoe);
-        let loses_pppoe = pool.serves(pppoe)
-            && new.is_some_and(|new| !new.serves((new.group, model::GroupService::Pppoe)));
-        if new.is_some() && !loses_pppoe {
-            continue;
-        }
-        let is_stranded = |customer: &&model::Subscriber| {
-            let address = customer.address.filter(|address| pool.contains(*address));
-            if loses_pppoe {
-                let is_in_pool = address.is_some() || customer.pool.as_ref() == Some(&pool.name);
-                return is_in_pool && !customer.password.expose().is_empty();
+        let stranded = match after.pool(&pool.name) {
+            None => before.subscribers().find(|customer| loses_address(customer, pool, after)),
+            Some(new) if serves_pppoe(pool) && !serves_pppoe(new) => {
+                before.subscribers().find(|customer| logs_in_by_pppoe(customer, pool))
             }
-            address.is_some_and(|address| !after.pools().any(|other| other.contains(address)))
+            Some(_) => None,
         };
-        if let Some(customer) = before.subscribers().find(is_stranded) {
+        if let Some(customer) = stranded {
             let why = format!(
                 "is needed as it is by {}: give that customer another address or pool first",
                 customer.username
@@ -111,4 +103,21 @@ pub(super) fn stranded_addresses(before: &State, after: &State) -> Vec<FieldErro
         }
     }
     errors
+}
+
+fn serves_pppoe(pool: &Pool) -> bool {
+    pool.serves((pool.group, GroupService::Pppoe))
+}
+
+/// Returns whether a customer's fixed address is in a deleted pool, and in none of the remaining ones.
+fn loses_address(customer: &Subscriber, deleted: &Pool, after: &State) -> bool {
+    let Some(address) = customer.address else { return false };
+    deleted.contains(address) && !after.pools().any(|other| other.contains(address))
+}
+
+/// Returns whether a customer has a PPP password, and names the pool or has its fixed address there.
+fn logs_in_by_pppoe(customer: &Subscriber, pool: &Pool) -> bool {
+    let is_in_pool = customer.address.is_some_and(|address| pool.contains(address))
+        || customer.pool.as_ref() == Some(&pool.name);
+    is_in_pool && !customer.password.expose().is_empty()
 }
