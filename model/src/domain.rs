@@ -149,6 +149,16 @@ pub struct Pool {
 }
 
 impl Pool {
+    /// Whether the pool gives service in a direction without saying at what rate. Its plan may still say so.
+    #[must_use]
+    pub fn lacks_own_rate(&self, direction: crate::Direction) -> bool {
+        let options = &self.options;
+        self.rate.bps(direction) == 0
+            && !options.is_unlimited[direction]
+            && !options.is_restricted
+            && options.line_share.is_none()
+    }
+
     /// Whether two pools are equal, ignoring reservations.
     #[must_use]
     pub fn has_settings_of(&self, other: &Self) -> bool {

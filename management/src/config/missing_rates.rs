@@ -16,19 +16,10 @@ fn is_limited(pool: &Pool, direction: Direction, state: &State) -> bool {
     plan.and_then(|plan| plan.bps(direction)).unwrap_or(pool.rate.bps(direction)) > 0
 }
 
-/// Returns whether a pool's own rate says nothing, so that a plan without a rate would set no limit there.
-fn lacks_own_rate(pool: &Pool, direction: Direction) -> bool {
-    let options = &pool.options;
-    pool.rate.bps(direction) == 0
-        && !options.is_unlimited[direction]
-        && !options.is_restricted
-        && options.line_share.is_none()
-}
-
 /// Returns whether neither a pool nor its plan says anything about a rate.
 fn lacks_rate(pool: &Pool, direction: Direction, state: &State) -> bool {
     let plan = pool.options.plan.as_ref().and_then(|name| state.plans().get(name));
-    lacks_own_rate(pool, direction)
+    pool.lacks_own_rate(direction)
         && !plan.is_some_and(|plan| plan.is_restricted || plan.bps(direction).is_some())
 }
 

@@ -161,8 +161,7 @@ fn refuse_missing_rates(check: &mut Validator, pools: &[Pool]) {
         .iter()
         .partition(|pool| pool.rate != model::Rate::default() || pool.options.plan.is_some());
     for pool in others {
-        let options = &pool.options;
-        if options.is_restricted || options.is_unlimited.down || options.line_share.is_some() {
+        if !pool.lacks_own_rate(model::Direction::Down) {
             continue;
         }
         if let Some(other) = limited.iter().find(|other| other.group == pool.group) {
