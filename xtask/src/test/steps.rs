@@ -24,23 +24,17 @@ const EVERYTHING: &[&str] = &[""];
 /// The files of the Debian package, apart from the programs and the manual.
 const PACKAGING: &[&str] = &["deploy/", "xtask/src/package", "xtask/src/root_fs.rs"];
 /// The step's name, the kind of host and the Debian release of each further package test. The step `package` has two NICs
-/// and this host's release.
-const HOSTS: [(&str, &str, &str); 15] = [
+/// and this host's release. ifupdown runs on both releases, because they give it different DHCP clients.
+const HOSTS: [(&str, &str, &str); 9] = [
     ("package-12-management-nic", "management-nic", "bookworm"),
     ("package-12-ifupdown", "ifupdown", "bookworm"),
-    ("package-12-netplan", "netplan", "bookworm"),
     ("package-12-ufw", "ufw", "bookworm"),
-    ("package-12-firewalld", "firewalld", "bookworm"),
-    ("package-12-sudo", "sudo", "bookworm"),
     ("package-12-mac-filter", "mac-filter", "bookworm"),
-    ("package-13-management-nic", "management-nic", "trixie"),
     ("package-13-two-nics", "two-nics", "trixie"),
     ("package-13-ifupdown", "ifupdown", "trixie"),
     ("package-13-netplan", "netplan", "trixie"),
-    ("package-13-ufw", "ufw", "trixie"),
     ("package-13-firewalld", "firewalld", "trixie"),
     ("package-13-sudo", "sudo", "trixie"),
-    ("package-13-mac-filter", "mac-filter", "trixie"),
 ];
 
 /// The runs that include a step.
