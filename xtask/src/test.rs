@@ -8,6 +8,7 @@ mod report;
 mod schedule;
 mod site;
 mod steps;
+mod subjects;
 pub(crate) mod unit;
 mod verdicts;
 mod work;

@@ -43,17 +43,27 @@ impl Record {
         Self { dir, crates: Vec::new(), files, commit: String::new() }
     }
 
-    /// Returns a digest of the step's inputs: the crates of its programs, its further files and the lock file.
-    fn inputs(&self, step: &Step) -> String {
+    /// Returns the beginnings of the paths on which a step's result depends: its subject or else the crates of its
+    /// programs, its further files and the lock file.
+    fn input_paths(&self, step: &Step) -> Vec<String> {
         let mut names = Vec::new();
-        for program in step.programs {
-            match program.krate() {
-                Some(name) => names.push(name),
-                None => names.extend(self.crates.iter().map(|krate| krate.name.as_str())),
+        if step.subject.is_none() {
+            for program in step.programs {
+                match program.krate() {
+                    Some(name) => names.push(name),
+                    None => names.extend(self.crates.iter().map(|krate| krate.name.as_str())),
+                }
             }
         }
         let mut inputs = workspace::inputs(&self.crates, &names);
-        inputs.extend(step.files.iter().map(|&path| path.to_owned()));
+        let paths = step.subject.unwrap_or_default().iter().chain(step.files);
+        inputs.extend(paths.map(|&path| path.to_owned()));
+        inputs
+    }
+
+    /// Returns a digest of the step's inputs.
+    fn inputs(&self, step: &Step) -> String {
+        let inputs = self.input_paths(step);
         let mut digest = DefaultHasher::new();
         for file in &self.files {
             if workspace::is_input(&inputs, &file.0) {
@@ -122,5 +132,29 @@ impl Record {
         };
         let remark: String = remark.chars().take(70).collect();
         format!("{outcome:<11} {commit:<10} {seconds:>4} s  {remark}").trim_end().to_owned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_ends_the_passes_of_its_own_slow_steps_and_of_the_quick_ones() {
+        let record = Record::open().unwrap();
+        let outdated_by = |path: &str| {
+            let mut steps = super::super::steps::all();
+            steps.retain(|step| workspace::is_input(&record.input_paths(step), path));
+            Vec::from_iter(steps.iter().map(|step| step.name))
+        };
+        let by_console = outdated_by("management/console/src/lib.rs");
+        for name in ["unit", "demo", "console-long", "upgrade"] {
+            assert!(by_console.contains(&name), "{name}");
+        }
+        for kind in ["kernel", "hardware", "powercut", "simulation"] {
+            assert!(!by_console.iter().any(|name| name.starts_with(kind)), "{by_console:?}");
+        }
+        let by_data_plane = outdated_by("dataplane/bpf/access.h");
+        assert!(by_data_plane.contains(&"kernel-9") && by_data_plane.contains(&"hardware-1"));
     }
 }

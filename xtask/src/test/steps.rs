@@ -2,6 +2,7 @@
 
 use super::report::{Done, Notes};
 use super::site::Site;
+use super::subjects::{self, Subject};
 use super::verdicts::{self, check_counts};
 use super::{features, unit, work};
 use crate::guests::GUESTS;
@@ -91,8 +92,9 @@ pub(super) struct Step {
     pub(super) load: Load,
     /// The usual duration on two cores, rounded.
     minutes: u64,
-    /// The programs that it runs. Their sources are its inputs.
+    /// The programs that it runs. Their sources are its inputs, unless it has a subject.
     pub(super) programs: &'static [Program],
+    pub(super) subject: Option<Subject>,
     /// The beginnings of the paths of its further inputs.
     pub(super) files: &'static [&'static str],
     work: Work,
@@ -131,6 +133,10 @@ impl Step {
         self.runs(lab::programs_of(&[scenario]))
     }
 
+    fn about(self, subject: Subject) -> Self {
+        Self { subject: Some(subject), ..self }
+    }
+
     fn reads(self, files: &'static [&'static str]) -> Self {
         Self { files, ..self }
     }
@@ -160,7 +166,16 @@ impl Load {
     }
 
     fn with_work(self, name: &'static str, minutes: u64, work: Work) -> Step {
-        Step { name, tier: Tier::Both, load: self, minutes, programs: &[], files: &[], work }
+        Step {
+            name,
+            tier: Tier::Both,
+            load: self,
+            minutes,
+            programs: &[],
+            subject: None,
+            files: &[],
+            work,
+        }
     }
 }
 
@@ -188,20 +203,33 @@ fn alone() -> Vec<Step> {
     vec![
         Alone.lab("demo", 1, "demo", verdicts::demo),
         Alone.lab("storm", 1, storm, verdicts::storm),
-        Alone.lab("slow-radius", 4, slow_radius, verdicts::slow_radius).long(),
+        Alone
+            .lab("slow-radius", 4, slow_radius, verdicts::slow_radius)
+            .about(subjects::LOGINS)
+            .long(),
         Alone.lab("access", 2, "access", check_counts),
         Alone.lab("limits", 1, "limits --quick", check_counts).short(),
-        Alone.lab("limits-long", 1, "limits", check_counts).long(),
+        Alone.lab("limits-long", 1, "limits", check_counts).about(subjects::SHARED_LIMITS).long(),
         Alone.lab("chaos", 2, "chaos --minutes 1", verdicts::chaos).short(),
-        Alone.lab("chaos-long", 11, "chaos --minutes 10", verdicts::chaos).long(),
-        Alone.lab("migrate", 3, "migrate", check_counts).long(),
-        Alone.lab("quality", 4, "quality", check_counts).long(),
-        Alone.lab("n-plus-one", 2, "n-plus-one", check_counts).long(),
-        Alone.step("bench-setup", 1, work::bench_setup).runs_lab("bench-setup").long(),
-        Alone.step("vm", 2, work::vm).runs_lab("vm").long(),
+        Alone
+            .lab("chaos-long", 11, "chaos --minutes 10", verdicts::chaos)
+            .about(subjects::FAILOVER)
+            .long(),
+        Alone.lab("migrate", 3, "migrate", check_counts).about(subjects::MIGRATION).long(),
+        Alone.lab("quality", 4, "quality", check_counts).about(subjects::LINE_QUALITY).long(),
+        Alone.lab("n-plus-one", 2, "n-plus-one", check_counts).about(subjects::FAILOVER).long(),
+        Alone
+            .step("bench-setup", 1, work::bench_setup)
+            .runs_lab("bench-setup")
+            .about(subjects::LOGINS)
+            .long(),
+        Alone.step("vm", 2, work::vm).runs_lab("vm").about(subjects::LOGINS).long(),
         // The steps run debug builds, of which a small host cannot carry the full size.
-        Alone.lab("soak", 14, "soak --minutes 12 --subscribers 4000", verdicts::soak).long(),
-        Alone.lab("l2tp-long", 10, l2tp, check_counts).long(),
+        Alone
+            .lab("soak", 14, "soak --minutes 12 --subscribers 4000", verdicts::soak)
+            .about(subjects::SOAK)
+            .long(),
+        Alone.lab("l2tp-long", 10, l2tp, check_counts).about(subjects::L2TP).long(),
     ]
 }
 
@@ -217,15 +245,29 @@ fn exclusive() -> Vec<Step> {
             .step("package-three-nodes", 2, work::three_nodes)
             .runs_lab("install")
             .reads(PACKAGING)
+            .about(subjects::INSTALLATION)
             .long(),
         // Each of these uses more than one core. On a slow host, a pair with one of them misses even the `wan` timers.
         Exclusive.lab("routed", 3, "routed --quick", check_counts).short(),
-        Exclusive.lab("routed-bgp", 2, "routed --quick --only bgp", check_counts).long(),
-        Exclusive.lab("routed-ospf", 3, "routed --quick --only ospf", check_counts).long(),
+        Exclusive
+            .lab("routed-bgp", 2, "routed --quick --only bgp", check_counts)
+            .about(subjects::ROUTED_CORE)
+            .long(),
+        Exclusive
+            .lab("routed-ospf", 3, "routed --quick --only ospf", check_counts)
+            .about(subjects::ROUTED_CORE)
+            .long(),
         Exclusive.lab("l2tp", 2, "l2tp --quick --sessions 40 --takeovers 3", check_counts).short(),
-        Exclusive.lab("l2tp-routed", 2, routed_l2tp, check_counts).long(),
-        Exclusive.lab("interrupted", 1, "interrupted", verdicts::interrupted).long(),
-        Exclusive.step("model-lab", 6, work::model_lab).runs(MODEL_LAB).long(),
+        Exclusive.lab("l2tp-routed", 2, routed_l2tp, check_counts).about(subjects::L2TP).long(),
+        Exclusive
+            .lab("interrupted", 1, "interrupted", verdicts::interrupted)
+            .about(subjects::LAB)
+            .long(),
+        Exclusive
+            .step("model-lab", 6, work::model_lab)
+            .runs(MODEL_LAB)
+            .about(subjects::REFERENCE_MODEL)
+            .long(),
         Exclusive
             .step("former-release", 17, work::former_release)
             .reads(&["xtask/src/upgrade.rs"])
@@ -243,23 +285,43 @@ fn paired() -> Vec<Step> {
     use Load::Paired;
     const KERNEL: &[Program] = &[Program::Guests, Program::KernelTests];
     let mut steps = vec![
-        Paired.step("hardware", 3, work::hardware).runs(GUESTS).short(),
-        Paired.step("kernel", 5, work::kernel).runs(KERNEL).short(),
-        Paired.with_work("powercut-writes", 9, Work::Powercut("writes")).runs(GUESTS).long(),
-        Paired.with_work("powercut-cluster", 3, Work::Powercut("cluster")).runs(GUESTS).long(),
-        Paired.with_work("powercut-aimed", 6, Work::Powercut("aimed")).runs(GUESTS).long(),
+        Paired.step("hardware", 3, work::hardware).runs(GUESTS).about(subjects::HARDWARE).short(),
+        Paired.step("kernel", 5, work::kernel).runs(KERNEL).about(subjects::KERNEL).short(),
+        Paired
+            .with_work("powercut-writes", 9, Work::Powercut("writes"))
+            .runs(GUESTS)
+            .about(subjects::POWER_CUTS)
+            .long(),
+        Paired
+            .with_work("powercut-cluster", 3, Work::Powercut("cluster"))
+            .runs(GUESTS)
+            .about(subjects::POWER_CUTS)
+            .long(),
+        Paired
+            .with_work("powercut-aimed", 6, Work::Powercut("aimed"))
+            .runs(GUESTS)
+            .about(subjects::POWER_CUTS)
+            .long(),
         Paired
             .step("package-by-hand", 7, work::by_hand)
             .runs_lab("install")
             .reads(PACKAGING)
+            .about(subjects::INSTALLATION)
             .long(),
         Paired.step("console", 3, work::console).runs_lab("console").short(),
-        Paired.step("console-long", 8, work::long_console).runs_lab("console").long(),
+        Paired
+            .step("console-long", 8, work::long_console)
+            .runs_lab("console")
+            .about(subjects::CONSOLE)
+            .long(),
         Paired.lab("billing", 3, "billing", check_counts),
-        Paired.lab("import", 1, "import", check_counts).long(),
-        Paired.lab("l2tp-only", 1, "l2tp --only-tunnels", check_counts).long(),
+        Paired.lab("import", 1, "import", check_counts).about(subjects::MIGRATION).long(),
+        Paired
+            .lab("l2tp-only", 1, "l2tp --only-tunnels", check_counts)
+            .about(subjects::L2TP)
+            .long(),
         Paired.lab("site", 2, "site --quick", check_counts).short(),
-        Paired.lab("site-long", 5, "site", check_counts).long(),
+        Paired.lab("site-long", 5, "site", check_counts).about(subjects::DOCTOR).long(),
         Paired.lab("noc", 1, "noc", check_counts),
         Paired.lab("core", 1, "core", check_counts),
         Paired.lab("companions", 2, "companions", check_counts),
@@ -270,17 +332,25 @@ fn paired() -> Vec<Step> {
     ];
     for (name, kind, release) in HOSTS {
         let step = Paired.with_work(name, 2, Work::Host { kind, release });
-        steps.push(step.runs_lab("install").reads(PACKAGING).long());
+        steps.push(step.runs_lab("install").reads(PACKAGING).about(subjects::INSTALLATION).long());
     }
     for (part, name) in HARDWARE_PARTS.into_iter().enumerate() {
         steps.push(
-            Paired.with_work(name, 9, Work::Part(work::hardware_part, part)).runs(GUESTS).long(),
+            Paired
+                .with_work(name, 9, Work::Part(work::hardware_part, part))
+                .runs(GUESTS)
+                .about(subjects::HARDWARE)
+                .long(),
         );
     }
     for (part, name) in KERNEL_PARTS.into_iter().enumerate() {
         const PROGRAMS: &[Program] = &[Program::Guests, Program::KernelTests, Program::Bngd];
         steps.push(
-            Paired.with_work(name, 12, Work::Part(work::kernel_part, part)).runs(PROGRAMS).long(),
+            Paired
+                .with_work(name, 12, Work::Part(work::kernel_part, part))
+                .runs(PROGRAMS)
+                .about(subjects::KERNEL)
+                .long(),
         );
     }
     steps
@@ -296,10 +366,21 @@ fn idle() -> Vec<Step> {
         Idle.step("doc-tests", 1, work::doc_tests).reads(EVERYTHING),
         Idle.step("alert-rules", 0, work::alert_rules).reads(&["deploy/prometheus/"]),
         Idle.step("model", 1, work::model).runs(&[Program::Reference]).short(),
-        Idle.step("model-long", 3, work::long_model).runs(&[Program::Reference]).long(),
-        Idle.step("model-bugs", 5, work::model_bugs).runs(&[Program::Reference]).long(),
-        Idle.step("simulation", 3, work::simulation).runs(&[Program::Sim]),
-        Idle.step("simulation-bugs", 10, work::simulation_bugs).runs(&[Program::Sim]).long(),
+        Idle.step("model-long", 3, work::long_model)
+            .runs(&[Program::Reference])
+            .about(subjects::REFERENCE_MODEL)
+            .long(),
+        Idle.step("model-bugs", 5, work::model_bugs)
+            .runs(&[Program::Reference])
+            .about(subjects::REFERENCE_MODEL)
+            .long(),
+        Idle.step("simulation", 3, work::simulation)
+            .runs(&[Program::Sim])
+            .about(subjects::SIMULATION),
+        Idle.step("simulation-bugs", 10, work::simulation_bugs)
+            .runs(&[Program::Sim])
+            .about(subjects::SIMULATION)
+            .long(),
         Idle.step("lintian", 2, work::lintian)
             .runs(&[Program::Bngd, Program::Bngctl])
             .reads(PACKAGING)
@@ -310,6 +391,17 @@ fn idle() -> Vec<Step> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// A path that matches nothing would keep a pass valid for ever.
+    #[test]
+    fn each_path_of_a_step_matches_a_file() {
+        let files = crate::workspace::files().unwrap();
+        for step in all() {
+            for path in step.subject.unwrap_or_default().iter().chain(step.files) {
+                assert!(files.iter().any(|file| file.starts_with(path)), "{}: {path}", step.name);
+            }
+        }
+    }
 
     #[test]
     fn no_step_is_expected_to_take_more_than_twenty_minutes() {
