@@ -60,8 +60,8 @@ pub(crate) struct Options {
 
 impl Options {
     /// Returns the options of `cargo xtask test`.
-    pub(crate) fn for_minutes(minutes: u64) -> Self {
-        Self { minutes: Some(minutes), first: &REGRESSION_SEEDS, ..Self::default() }
+    pub(crate) fn for_minutes(minutes: u64, from: u64) -> Self {
+        Self { from, minutes: Some(minutes), first: &REGRESSION_SEEDS, ..Self::default() }
     }
 
     fn replay_command(&self, seed: u64) -> String {

@@ -30,6 +30,9 @@ use steps::{Load, Step, Tier};
 /// The steps that `--fast` leaves out.
 const SLOW: [&str; 2] = ["hardware", "chaos"];
 
+/// The seed of all random tests, except with `--all`. An unchanged commit then gets the same inputs each time.
+const FIXED_SEED: u32 = 1;
+
 /// Flags of `test`.
 #[derive(clap::Args, Default)]
 pub(crate) struct Options {
@@ -48,12 +51,23 @@ pub(crate) struct Options {
     /// Run one step at a time, for example to rule out load as the cause of a failure.
     #[arg(long)]
     serial: bool,
+    /// The seed of the random tests [default: a fixed one, or a fresh one with --all].
+    #[arg(long, value_name = "N")]
+    seed: Option<u32>,
     /// Show the last result of each step, and whether it is still valid.
     #[arg(long, exclusive = true)]
     status: bool,
 }
 
 impl Options {
+    fn seed(&self) -> u32 {
+        match self.seed {
+            Some(seed) => seed,
+            None if self.all => rand::random(),
+            None => FIXED_SEED,
+        }
+    }
+
     /// Returns the steps that the flags and words select.
     fn select(&self, steps: &[Step]) -> Result<Vec<Step>> {
         let mut in_tier = steps.to_vec();
@@ -116,7 +130,7 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
     }
     debian::ensure(&[debian::BUILD], LogTarget::Stdout)?;
     let report = Report::start(selected.len());
-    let site = Site::new()?;
+    let site = Site::new(options.seed())?;
     let schedule = Schedule { site: &site, report: &report, record: &record, budget };
 
     // These need no build, and should not wait for it.
@@ -141,7 +155,12 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
     if repeats.is_empty() {
         return Ok(ExitCode::SUCCESS);
     }
-    println!("\nTo repeat only what did not pass:\n    {}", repeats.join("\n    "));
+    let seed =
+        if site.seed == FIXED_SEED { String::new() } else { format!(" --seed {}", site.seed) };
+    println!("\nTo repeat only what did not pass:");
+    for command in repeats {
+        println!("    {command}{seed}");
+    }
     Ok(ExitCode::FAILURE)
 }
 
@@ -198,6 +217,16 @@ mod tests {
         let only = words.iter().map(|&word| word.to_owned()).collect();
         let options = Options { only, all, ..Options::default() };
         Ok(options.select(&steps::all())?.iter().map(|step| step.name).collect())
+    }
+
+    #[test]
+    fn only_the_long_run_draws_a_seed() {
+        let seeds = |all, seed| {
+            BTreeSet::from([(); 3].map(|()| Options { all, seed, ..Options::default() }.seed()))
+        };
+        assert_eq!(seeds(false, None), [FIXED_SEED].into());
+        assert_eq!(seeds(true, Some(7)), [7].into());
+        assert!(seeds(true, None).len() > 1);
     }
 
     #[test]

@@ -107,7 +107,7 @@ mod tests {
     impl Machine {
         fn new(test: &str) -> Self {
             let dir = std::env::temp_dir().join(format!("xtask-{test}-{}", std::process::id()));
-            Self(Site::at(dir).unwrap())
+            Self(Site::at(dir, 1).unwrap())
         }
 
         /// Returns the record of a checkout whose only file is a lock file with this digest.

@@ -19,13 +19,15 @@ pub(super) const NEEDS_ROOT: &str = "needs root, for network namespaces and BPF"
 /// A directory with copies of the programs, so that a build during the run does not replace them. It is removed on drop.
 pub(super) struct Site {
     pub(super) dir: PathBuf,
+    /// The seed of the run's random tests.
+    pub(super) seed: u32,
     /// The Debian package of those programs, once a step has needed it.
     deb: Mutex<Option<PathBuf>>,
 }
 
 impl Site {
     /// Creates the directory, and removes those of runs that were interrupted.
-    pub(super) fn new() -> Result<Self> {
+    pub(super) fn new(seed: u32) -> Result<Self> {
         let runs = host::target_dir()?.join("test/runs");
         std::fs::create_dir_all(&runs)?;
         for run in std::fs::read_dir(&runs)? {
@@ -34,12 +36,12 @@ impl Site {
                 std::fs::remove_dir_all(run.path())?;
             }
         }
-        Self::at(runs.join(std::process::id().to_string()))
+        Self::at(runs.join(std::process::id().to_string()), seed)
     }
 
-    pub(super) fn at(dir: PathBuf) -> Result<Self> {
+    pub(super) fn at(dir: PathBuf, seed: u32) -> Result<Self> {
         std::fs::create_dir_all(&dir)?;
-        Ok(Self { dir, deb: Mutex::default() })
+        Ok(Self { dir, seed, deb: Mutex::default() })
     }
 
     pub(super) fn copy_programs(&self, from: &Path, programs: &[Program]) -> Result<()> {

@@ -210,9 +210,10 @@ fn alone() -> Vec<Step> {
         Alone.lab("access", 2, "access", check_counts),
         Alone.lab("limits", 1, "limits --quick", check_counts).short(),
         Alone.lab("limits-long", 1, "limits", check_counts).about(subjects::SHARED_LIMITS).long(),
-        Alone.lab("chaos", 2, "chaos --minutes 1", verdicts::chaos).short(),
+        Alone.step("chaos", 2, work::chaos).runs_lab("chaos").short(),
         Alone
-            .lab("chaos-long", 11, "chaos --minutes 10", verdicts::chaos)
+            .step("chaos-long", 11, work::long_chaos)
+            .runs_lab("chaos")
             .about(subjects::FAILOVER)
             .long(),
         Alone.lab("migrate", 3, "migrate", check_counts).about(subjects::MIGRATION).long(),

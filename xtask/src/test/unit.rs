@@ -20,6 +20,9 @@ pub(crate) struct Options {
     krate: String,
     /// Run only the tests whose name contains this. Tests named `long_run_...` run only if it has that word.
     filter: Option<String>,
+    /// The seed of the random tests.
+    #[arg(long, value_name = "N", default_value_t = super::FIXED_SEED)]
+    seed: u32,
 }
 
 /// Builds and runs the tests of one crate.
@@ -38,25 +41,26 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         filter.extend(["--skip", LONG_TESTS]);
     }
     let mut notes = Notes::of("unit");
-    let tested = run_tests(&krate.selection(), &filter, &mut notes);
+    let tested = run_tests(&krate.selection(), &filter, options.seed, &mut notes);
     for reason in notes.skipped() {
         println!("SKIPPED: {reason}");
     }
     tested.map(drop)
 }
 
-pub(super) fn short(_: &Site, notes: &mut Notes) -> Result<Done> {
-    run_tests(&["--workspace".to_owned()], &["--skip", LONG_TESTS], notes)
+pub(super) fn short(site: &Site, notes: &mut Notes) -> Result<Done> {
+    run_tests(&["--workspace".to_owned()], &["--skip", LONG_TESTS], site.seed, notes)
 }
 
-pub(super) fn long(_: &Site, notes: &mut Notes) -> Result<Done> {
-    run_tests(&["--workspace".to_owned()], &[LONG_TESTS], notes)
+pub(super) fn long(site: &Site, notes: &mut Notes) -> Result<Done> {
+    run_tests(&["--workspace".to_owned()], &[LONG_TESTS], site.seed, notes)
 }
 
 /// `crates` are cargo's arguments that select them. `filter` is in the syntax of libtest, which nextest accepts too.
-fn run_tests(crates: &[String], filter: &[&str], notes: &mut Notes) -> Result<Done> {
+fn run_tests(crates: &[String], filter: &[&str], seed: u32, notes: &mut Notes) -> Result<Done> {
     let mut cargo = host::cargo();
     cargo.env("APT_CONFIG", host::root().join(".config/apt-without-sources.conf"));
+    cargo.env("PROPTEST_RNG_SEED", seed.to_string());
     if host::succeeds(host::cargo().args(["nextest", "--version"])) {
         cargo.args(["nextest", "run", "--locked", "--tests", "--profile", "ci"]).args(crates);
         return nextest(cargo.arg("--").args(filter), notes);

@@ -107,19 +107,29 @@ fn run_idle(program: Program, arguments: &[&str], site: &Site, notes: &mut Notes
 }
 
 pub(super) fn fuzz(site: &Site, notes: &mut Notes) -> Result<Done> {
-    run_idle(Program::Replay, &["--mutations", "2000"], site, notes)
+    run_idle(
+        Program::Replay,
+        &["--mutations", "2000", "--seed", &site.seed.to_string()],
+        site,
+        notes,
+    )
 }
 
 pub(super) fn long_fuzz(site: &Site, notes: &mut Notes) -> Result<Done> {
-    run_idle(Program::Replay, &["--mutations", "20000"], site, notes)
+    run_idle(
+        Program::Replay,
+        &["--mutations", "20000", "--seed", &site.seed.to_string()],
+        site,
+        notes,
+    )
 }
 
 pub(super) fn model(site: &Site, notes: &mut Notes) -> Result<Done> {
-    run_idle(Program::Reference, &["--seeds", "50"], site, notes)
+    run_idle(Program::Reference, &["--seeds", "50", "--from", &site.seed.to_string()], site, notes)
 }
 
 pub(super) fn long_model(site: &Site, notes: &mut Notes) -> Result<Done> {
-    run_idle(Program::Reference, &["--seeds", "500"], site, notes)
+    run_idle(Program::Reference, &["--seeds", "500", "--from", &site.seed.to_string()], site, notes)
 }
 
 /// Checks that the reference model finds its planted bugs.
@@ -132,7 +142,21 @@ pub(super) fn model_lab(site: &Site, notes: &mut Notes) -> Result<Done> {
     if !host::is_root() {
         return Ok(Done::Skipped(NEEDS_ROOT.into()));
     }
-    run_logged(host::command(site.path(Program::Reference)).args(["--lab", "5"]), notes)
+    let mut reference = host::command(site.path(Program::Reference));
+    run_logged(reference.args(["--lab", "5", "--from", &site.seed.to_string()]), notes)
+}
+
+pub(super) fn chaos(site: &Site, notes: &mut Notes) -> Result<Done> {
+    chaos_for("1", site, notes)
+}
+
+pub(super) fn long_chaos(site: &Site, notes: &mut Notes) -> Result<Done> {
+    chaos_for("10", site, notes)
+}
+
+fn chaos_for(minutes: &str, site: &Site, notes: &mut Notes) -> Result<Done> {
+    let arguments = ["chaos", "--minutes", minutes, "--seed", &site.seed.to_string()];
+    site.lab(&arguments, notes, verdicts::chaos)
 }
 
 fn simulator(site: &Site) -> sim::Simulator {
@@ -140,7 +164,7 @@ fn simulator(site: &Site) -> sim::Simulator {
 }
 
 pub(super) fn simulation(site: &Site, notes: &mut Notes) -> Result<Done> {
-    let options = sim::Options::for_minutes(SIM_MINUTES);
+    let options = sim::Options::for_minutes(SIM_MINUTES, site.seed.into());
     let summary = simulator(site).run_seeds(&options, |line| notes.print(line))?;
     ensure!(summary.violations == 0, "{}", summary.text());
     Ok(Done::Passed(summary.text()))
@@ -184,7 +208,8 @@ pub(super) fn powercut(part: &str, site: &Site, notes: &mut Notes) -> Result<Don
     if let Some(reason) = guests::unsupported_reason() {
         return Ok(Done::Skipped(reason));
     }
-    site.guests(&["powercut", "--cuts", "20", "--only", part], notes, check_counts)
+    let seed = site.seed.to_string();
+    site.guests(&["powercut", "--cuts", "20", "--only", part, "--seed", &seed], notes, check_counts)
 }
 
 pub(super) fn kernel(site: &Site, notes: &mut Notes) -> Result<Done> {

@@ -98,12 +98,12 @@ fn body(random: &mut Pcg64) -> String {
     }
 }
 
-/// Prints its seed; `TANDEM_SEED` replays it.
+/// Takes the same seed as the property tests, and prints it.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_sequence_of_requests_makes_a_node_fail() {
-    let seed = std::env::var("TANDEM_SEED").ok().and_then(|s| s.parse().ok());
+    let seed = std::env::var("PROPTEST_RNG_SEED").ok().and_then(|s| s.parse().ok());
     let seed: u64 = seed.unwrap_or_else(rand::random);
-    println!("TANDEM_SEED={seed}");
+    println!("PROPTEST_RNG_SEED={seed}");
     let mut random = Pcg64::seed_from_u64(seed);
     let node = Node::new(2).await;
     let operations = operations_under_test();
