@@ -4,6 +4,9 @@ use super::report::Done;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
+/// The longest median gap of the demo's failovers. Debug builds on two cores take about a fifth of it.
+const DEMO_GAP_MS_MAX: f64 = 500.0;
+
 fn number(value: &Value, pointer: &str) -> Result<f64> {
     let found = value.pointer(pointer).and_then(Value::as_f64);
     found.with_context(|| format!("no number at {pointer} in {value}"))
@@ -16,6 +19,9 @@ pub(super) fn demo(value: &Value) -> Result<Done> {
     ensure!((1.0..2.0).contains(&owners), "{owners} nodes were active on the wire at once");
     let kill = (number(value, "/gap_ms/kill/p50")?, number(value, "/gap_ms/kill/max")?);
     let planned = (number(value, "/gap_ms/planned/p50")?, number(value, "/gap_ms/planned/max")?);
+    // One failover may meet a stall of the host, so only the median is bounded.
+    let median = kill.0.max(planned.0);
+    ensure!(median <= DEMO_GAP_MS_MAX, "the median gap is {median} ms, above {DEMO_GAP_MS_MAX} ms");
     Ok(Done::Passed(format!(
         "kept {kept}/{sessions}, gap p50/max: kill {}/{} ms, planned {}/{} ms",
         kill.0, kill.1, planned.0, planned.1
@@ -132,7 +138,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn demo_fails_on_a_lost_session_or_two_active_nodes() {
+    fn demo_fails_on_a_lost_session_two_active_nodes_or_a_long_gap() {
         let line = |kept: u32, owners: u32| {
             let gap = json!({"p50": 12.5, "max": 40});
             json!({"sessions": {"pppoe": 2, "dhcp": 3}, "kept": kept,
@@ -144,6 +150,9 @@ mod tests {
         for (kept, owners) in [(4, 1), (5, 2), (5, 0)] {
             assert!(demo(&line(kept, owners)).is_err(), "kept {kept}, {owners} owners");
         }
+        let mut slow = line(5, 1);
+        slow["gap_ms"]["kill"]["p50"] = json!(3000);
+        assert!(demo(&slow).is_err());
         assert!(demo(&json!({})).is_err());
     }
 
