@@ -1,5 +1,8 @@
 //! Debian packages required by the build, the labs and the tests.
 
+mod chrony;
+mod services;
+
 use crate::archive::{Archive, BOOKWORM_SUITES};
 use crate::host::{self, LogTarget};
 use anyhow::{Result, bail};
@@ -51,7 +54,7 @@ pub(crate) const CHAOS: PackageSet = PackageSet {
 pub(crate) const KEEPALIVED: PackageSet =
     PackageSet { reason: "to compare with keepalived", packages: &["keepalived", "fping"] };
 
-/// Baseline for replicated writes. On a systemd host, Debian also starts an etcd server on loopback.
+/// Baseline for replicated writes.
 pub(crate) const ETCD: PackageSet =
     PackageSet { reason: "to compare with etcd", packages: &["etcd-server"] };
 
@@ -103,7 +106,7 @@ pub(crate) const BROWSER: PackageSet = PackageSet {
     packages: &["chromium", "chromium-driver", "chromium-headless-shell", "tshark"],
 };
 
-/// The managed services and their clients. Installing chrony makes it the host's NTP daemon.
+/// The managed services and their clients. Of chrony, only the programs are installed.
 pub(crate) const MANAGED_SERVICES: PackageSet = PackageSet {
     reason: "to test the managed services",
     packages: &[
@@ -165,26 +168,6 @@ pub(crate) const COLLECTORS: PackageSet =
 pub(crate) const SNMP: PackageSet =
     PackageSet { reason: "to test SNMP", packages: &["snmpd", "snmp", "snmptrapd"] };
 
-/// Packages whose service Debian enables and starts on installation. The lab needs only the binaries.
-const SERVICES: [(&str, &str); 17] = [
-    ("bird2", "bird"),
-    ("charon-systemd", "strongswan"),
-    ("freeradius", "freeradius"),
-    ("isc-dhcp-relay", "isc-dhcp-relay"),
-    ("kea-dhcp4-server", "kea-dhcp4-server"),
-    ("knot", "knot"),
-    ("l2tpns", "l2tpns"),
-    ("nfdump", "nfdump"),
-    ("openssh-server", "ssh"),
-    ("prometheus", "prometheus"),
-    ("redis-server", "redis-server"),
-    ("snmpd", "snmpd"),
-    ("snmptrapd", "snmptrapd"),
-    ("snmptrapd", "snmptrapd.socket"),
-    ("suricata", "suricata"),
-    ("unbound", "unbound"),
-    ("xl2tpd", "xl2tpd"),
-];
 /// FRR and BIRD, for routing between the nodes and the core. Debian does not start `bgpd` by default.
 pub(crate) const ROUTING: PackageSet = PackageSet {
     reason: "to test with FRR and BIRD",
@@ -212,6 +195,9 @@ pub(crate) const ALL_TESTS: &[PackageSet] = &[
     HOST_MANAGEMENT,
     PROMETHEUS,
 ];
+
+/// The arguments of apt-get for an installation.
+const INSTALL: [&str; 3] = ["install", "-y", "--no-install-recommends"];
 
 /// Installs the missing packages of `sets` and prints why each is needed.
 ///
@@ -246,16 +232,23 @@ pub(crate) fn ensure(sets: &[PackageSet], log: LogTarget) -> Result<()> {
     }
     confirm(&install)?;
     // Stale package lists may be good enough, so a failed update is not fatal.
-    if let Err(error) = apt(&["update"], log) {
+    if let Err(error) = host::check(Command::new("apt-get").arg("update"), log) {
         log.print(&format!("{error:#}; continuing with the existing package lists"));
     }
     if missing.contains(&"l2tpns") {
         // It must not run even briefly: it opens ports and changes the host's network settings.
         host::succeeds(Command::new("systemctl").args(["mask", "--runtime", "l2tpns"]));
     }
-    apt(&[&["install", "-y", "--no-install-recommends"], missing.as_slice()].concat(), log)?;
-    disable_services(&missing);
-    Ok(())
+    let mut arguments = Vec::new();
+    for package in missing {
+        match package {
+            chrony::PACKAGE => arguments.push(chrony::repack(log)?),
+            _ => arguments.push(package.to_owned()),
+        }
+    }
+    let mut install = Command::new("apt-get");
+    install.args(INSTALL).args(arguments);
+    services::install_without(&mut install, log)
 }
 
 /// Like [`ensure`], but on Debian 12 it takes the packages from the backports. The host's apt sources stay as they are.
@@ -273,24 +266,13 @@ pub(crate) fn ensure_backport(set: PackageSet, log: LogTarget) -> Result<()> {
     host::check(archive.command("apt-get").arg("update"), log)?;
     let mut install = archive.command("apt-get");
     install.args(["-o", "Dir::State::status=/var/lib/dpkg/status"]);
-    install.args(["install", "-y", "--no-install-recommends", "--no-remove", "-t", backports]);
-    host::check(install.args(set.packages).env("DEBIAN_FRONTEND", "noninteractive"), log)?;
-    disable_services(set.packages);
-    Ok(())
+    install.args(INSTALL).args(["--no-remove", "-t", backports]).args(set.packages);
+    services::install_without(&mut install, log)
 }
 
 /// Returns whether this host runs Debian 12.
 pub(crate) fn is_bookworm() -> bool {
     std::fs::read_to_string("/etc/os-release").is_ok_and(|text| text.contains(BOOKWORM_SUITES[0]))
-}
-
-fn disable_services(installed: &[&str]) {
-    for (_, service) in SERVICES.iter().filter(|(package, _)| installed.contains(package)) {
-        // Failures are ignored: in a container without an init system the service is not running anyway.
-        host::succeeds(Command::new("systemctl").args(["disable", service]));
-        host::succeeds(Command::new("update-rc.d").args([service, "disable"]));
-        host::succeeds(Command::new("invoke-rc.d").args([service, "stop"]));
-    }
 }
 
 /// Installs the sets that this release of Debian has, and logs the others.
@@ -300,10 +282,6 @@ pub(crate) fn ensure_available(sets: &[PackageSet], log: LogTarget) {
             log.print(&format!("cannot install the packages {}: {error:#}", set.reason));
         }
     }
-}
-
-fn apt(args: &[&str], log: LogTarget) -> Result<()> {
-    host::check(Command::new("apt-get").args(args).env("DEBIAN_FRONTEND", "noninteractive"), log)
 }
 
 /// On a terminal, asks before `install` runs. The prompt goes to standard error, so that standard output stays clean.
@@ -325,6 +303,9 @@ pub(crate) fn confirm(install: &str) -> Result<()> {
 }
 
 fn is_installed(package: &str) -> bool {
+    if package == chrony::PACKAGE {
+        return chrony::is_installed();
+    }
     let query =
         Command::new("dpkg-query").args(["-W", "-f", "${db:Status-Status}", package]).output();
     // A multi-arch package prints one status per architecture.

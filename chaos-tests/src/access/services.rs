@@ -183,7 +183,7 @@ fn add_user(name: &str) -> Result<()> {
 fn query_ntp(client: &RealClient) -> Result<()> {
     let server = format!("server {GATEWAY} iburst maxsamples 1");
     let output = inside(&client.ns)
-        .args(["chronyd", "-Q", "-t", "3", "-f", "/dev/null", &server])
+        .args(["chronyd", "-Q", "-u", "nobody", "-t", "3", "-f", "/dev/null", &server])
         .output()
         .context("cannot run chronyd")?;
     let text = String::from_utf8_lossy(&output.stderr);

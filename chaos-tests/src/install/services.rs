@@ -124,7 +124,7 @@ impl Admin<'_> {
         let resolved =
             self.machine.run("dig", &["+short", "+time=2", "+tries=1", "@127.0.0.1", RECORD.0])?;
         ensure!(resolved.trim() == RECORD.1, "{} is {resolved:?}", RECORD.0);
-        let query = "chronyd -Q -t 3 -f /dev/null \"server $(ip -4 -br addr show mgmt | grep -o '10[0-9.]*') iburst maxsamples 1\" 2>&1";
+        let query = "chronyd -Q -u nobody -t 3 -f /dev/null \"server $(ip -4 -br addr show mgmt | grep -o '10[0-9.]*') iburst maxsamples 1\" 2>&1";
         let reply = self.machine.run("sh", &["-c", query])?;
         ensure!(reply.contains("System clock wrong by"), "{reply}");
         Ok(())
