@@ -26,8 +26,6 @@
  * before the packet leaves.
  */
 #define MARK_SIGN_FLOW 0x80000000u
-/* The mapping comes from a node that replicates no flows, so the firewall accepts the packet in their place. */
-#define MARK_REPLICATED 0x00800000u
 /* An inbound fragment that must be reassembled before its mapping can be found. No session has index 0. */
 #define MARK_FRAGMENT MARK_SIGN_FLOW
 /* A packet that CGNAT cannot translate. It reenters the stack, where nftables responds with an ICMP error. */

@@ -37,7 +37,6 @@ enum { FLOW_TRANSIENT, FLOW_OPEN, FLOW_CLOSING };
 /* mapping flags */
 #define M_MOVED 0x01  /* not on its preferred port: `moved` has the actual one */
 #define M_SHARED 0x02 /* used with several remote endpoints, so one FIN does not close it */
-#define M_REPLICATED 0x04 /* from a node of release 0.2.0 or older, which does not replicate its flows */
 #define M_FIN_OUT 0x08
 #define M_FIN_IN 0x10
 #define M_FINS (M_FIN_OUT | M_FIN_IN)

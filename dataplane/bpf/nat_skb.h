@@ -280,10 +280,6 @@ static __always_inline int translate_in(struct __sk_buff *skb, struct nat_packet
 
 	mark = MARK_SIGN_FLOW | (session->path.index & MARK_INDEX_MASK);
 
-	/* A node of release 0.2.0 replicates no flows, so its mapping stands in for the flows that it may have had. */
-	if ((m->flags & M_REPLICATED) && ((m->flags & M_SHARED) || m->remote == v->endpoint.remote))
-		mark |= MARK_REPLICATED;
-
 	/* An ICMP error does not change its mapping. */
 	if (!v->quoted) {
 		touch_mapping(&at, m, &v->endpoint, false);

@@ -14,7 +14,7 @@ pub use empty_blocks::EmptyBlock;
 pub(crate) use forwards::Forwards;
 pub use forwards::RESERVED_PER_RULE_MAX;
 
-use crate::ebpf::abi::{EndpointKey, M_MOVED, M_REPLICATED, M_SHARED, MappingEvent, MappingValue};
+use crate::ebpf::abi::{EndpointKey, M_MOVED, M_SHARED, MappingEvent, MappingValue};
 use crate::ebpf::batch;
 use crate::ebpf::loader::NatMaps;
 use crate::ebpf::map::ignore_missing;
@@ -37,7 +37,7 @@ const UDP: u8 = 17;
 /// `FLOW_TRANSIENT` and `FLOW_OPEN` of `bpf/nat.h`.
 const TRANSIENT: u8 = 0;
 const OPEN: u8 = 1;
-/// Last byte of an encoded mapping. It is 0 from release 0.2.0 and older, which replicate only mappings.
+/// Last byte of an encoded mapping. Without it, release 0.5.0 would let the mapping's packets pass its firewall.
 const REPLICATES_FLOWS: u8 = 1;
 /// State names as the connection list shows them.
 const TCP_STATES: [&str; 3] = ["syn_sent", "established", "fin_wait"];
@@ -90,8 +90,6 @@ impl Mapping {
         }
         let [protocol] = part(bytes, 6);
         let [state, flags] = part(bytes, 13);
-        let flags =
-            if part(bytes, 27) == [REPLICATES_FLOWS] { flags } else { flags | M_REPLICATED };
         let outside =
             EndpointKey { address: part(bytes, 0), port: part(bytes, 4), protocol, pad: 0 };
         let value = MappingValue {
@@ -429,9 +427,7 @@ mod tests {
         };
         let mapping = Mapping { outside, value, idle: 77 };
         assert_eq!(Mapping::from_octets(&mapping.to_octets()), mapping);
-        let mut from_older_node = mapping.to_octets();
-        from_older_node[Mapping::OCTETS - 1] = 0;
-        assert_eq!(Mapping::from_octets(&from_older_node).value.flags, M_MOVED | M_REPLICATED);
+        assert_eq!(mapping.to_octets().last(), Some(&1), "release 0.5.0 reads the last byte");
         let late = Mapping { idle: 1 << 20, ..mapping };
         assert_eq!(Mapping::from_octets(&late.to_octets()).idle, 0xffff);
         let flow = mapping.flow();

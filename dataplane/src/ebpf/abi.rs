@@ -58,8 +58,6 @@ pub(crate) const MARK_SIGN: u32 = 0x4000_0000;
 pub(crate) const VPN_INDEX: u32 = 0;
 /// Signature of inbound packets that have a CGNAT mapping or a flow.
 pub(crate) const MARK_SIGN_FLOW: u32 = 0x8000_0000;
-/// Set on translated packets whose mapping comes from a node that replicates no flows.
-pub(crate) const MARK_REPLICATED: u32 = 0x0080_0000;
 /// Mark of inbound fragments that await reassembly.
 pub(crate) const MARK_FRAGMENT: u32 = MARK_SIGN_FLOW;
 /// Set on packets of a flow in the flow table.
@@ -87,8 +85,6 @@ pub(crate) const MARK_FIREWALL_PROBE: u32 = 0xc000_0003;
 pub(crate) const M_MOVED: u8 = 0x01;
 /// Mapping flag: several connections use it.
 pub(crate) const M_SHARED: u8 = 0x02;
-/// Mapping flag: from a node that replicates no flows.
-pub(crate) const M_REPLICATED: u8 = 0x04;
 
 /// Names of `enum drop_reason`, in its order. Dashboards depend on them: add, never rename.
 pub(crate) const DROP_REASONS: [&str; 34] = [

@@ -31,8 +31,8 @@ const UNSYNCED: u8 = 0x20;
 const BLOCKED: u8 = 0x40;
 const ENDED: u8 = 0x80;
 
-/// Converts between the session ID of an entry and the one in its encoding. Release 0.3.0 does not know that a flow can
-/// be blocked or ended. It finds no session for such an entry, and so has the rules judge the flow's packets.
+/// Converts between the session ID of an entry and the one in its encoding. The encoding inverts it for a flow that is
+/// blocked or has ended, and release 0.5.0 expects that.
 fn encoded_session(session: u64, state: u8) -> u64 {
     if state & (BLOCKED | ENDED) == 0 { session } else { !session }
 }
@@ -206,8 +206,8 @@ impl FlowEntry {
         self.is_blocked() || is_first_of_pair
     }
 
-    /// Returns the role for the initiator's packets, even if it has been revoked, as release 0.3.0 does when filters
-    /// change. `None` for the second entry of a pair, and if the other roles do not tell.
+    /// Returns the role for the initiator's packets, even if it has been revoked.
+    /// `None` for the second entry of a pair, and if the other roles do not tell.
     fn original_role(&self) -> Option<u8> {
         match self.value.roles & !BRIEF {
             DOWN_REPLY | PAIRED_DOWN => Some(UP_ORIGINAL),

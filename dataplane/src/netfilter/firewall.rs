@@ -13,10 +13,7 @@ pub use hits::{Hits, RuleHits};
 pub(crate) use table::{Table, TableChange};
 
 use crate::config::{Config, GroupConfig};
-use crate::ebpf::abi::{
-    MARK_FRAGMENT, MARK_OPENED, MARK_OTHER_GROUP, MARK_REPLICATED, MARK_SIGN, MARK_SIGN_FLOW,
-    MARK_SIGN_MASK,
-};
+use crate::ebpf::abi::{MARK_FRAGMENT, MARK_OPENED, MARK_OTHER_GROUP, MARK_SIGN, MARK_SIGN_MASK};
 use crate::ebpf::nat_networks;
 use crate::netfilter::cluster::{ClusterEndpoints, accept_lines};
 use crate::netfilter::conntrack::log::{GROUP, PREFIX};
@@ -299,15 +296,10 @@ impl Site {
     /// here or on the previously active node, fragments that return after their reassembly, and firewall probes.
     fn forward_exemptions(&self) -> Vec<String> {
         let ports = self.ports();
-        let replicated = MARK_SIGN_FLOW | MARK_REPLICATED;
         let mut lines = vec![
             format!("{} accept", in_flow_table()),
             format!("iifname != {ports} oifname != {ports} accept"),
             "ct state established,related accept".to_owned(),
-            format!(
-                "meta mark and {:#x} == {replicated:#x} accept",
-                MARK_SIGN_MASK | MARK_REPLICATED
-            ),
         ];
         if let Some(core) = self.core_set() {
             lines.push(format!("meta mark {MARK_FRAGMENT:#x} oifname {core} accept"));

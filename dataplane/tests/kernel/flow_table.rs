@@ -3,13 +3,12 @@
 use crate::firewall::{filter, port, rule, rule_hits, set};
 use crate::frame::{ACK, FIN, RST, SYN, checksum, checksum6, icmpv6};
 use crate::lab::{Lab, Setup, run, run_both_paths};
-use crate::nat::{PUBLIC, replicated_mappings};
+use crate::nat::PUBLIC;
 use crate::site::{
     self, Host, NEIGHBOUR, PRIVATE, PUBLIC_HOST, Tuple, arrived, dnat, exchange, forward,
     no_inbound, only,
 };
 use crate::translation::icmp_error;
-use dataplane::{Mapping, SyncEntry};
 use model::firewall::{
     Endpoint, Firewall, Interface, NatRule, Protocol, Traffic, Translation, Verdict,
 };
@@ -142,27 +141,6 @@ fn the_rules_see_each_connection_once_and_the_list_shows_its_state() {
             assert_eq!((flow.tcp, rule_hits(lab, "web")), (Some(state), hits));
             assert_eq!(flow.reply_to, (Some(PUBLIC), 2050));
         }
-    });
-}
-
-/// Release 0.2.0 replicates only mappings.
-#[test]
-fn a_mapping_from_an_older_node_stands_in_for_its_flow() {
-    run_both_paths("flow-older", Setup::default(), async |lab: &mut Lab| {
-        site::open(lab).await;
-        let sent = [4000, 4001].map(|port| Tuple::udp(PRIVATE.at(port), Host::Core.at(443)));
-        let (older, newer) = (forward(lab, sent[0], 0).await, forward(lab, sent[1], 0).await);
-        let mut entries = replicated_mappings(lab);
-        let SyncEntry::Mapping(mapping) = &mut entries[0] else { panic!() };
-        let mut bytes = mapping.to_octets();
-        bytes[Mapping::OCTETS - 1] = 0;
-        *mapping = Mapping::from_octets(&bytes);
-        site::take_over(lab).await;
-        set(lab, &filter(vec![no_inbound()])).await;
-        lab.dp().learn(&entries).unwrap();
-        Host::Core.send(lab, &newer.reply().packet(0));
-        assert_eq!(forward(lab, older.reply(), 0).await, sent[0].reply());
-        assert_eq!(rule_hits(lab, "inbound"), 1);
     });
 }
 

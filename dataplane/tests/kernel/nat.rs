@@ -275,7 +275,7 @@ pub(crate) fn replicated(lab: &Lab) -> Vec<SyncEntry> {
     lab.dp().take_sync_entries().into_iter().map(received).collect()
 }
 
-pub(crate) fn replicated_mappings(lab: &Lab) -> Vec<SyncEntry> {
+fn replicated_mappings(lab: &Lab) -> Vec<SyncEntry> {
     replicated(lab).into_iter().filter(|entry| matches!(entry, SyncEntry::Mapping(_))).collect()
 }
 

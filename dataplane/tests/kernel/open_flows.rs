@@ -98,7 +98,7 @@ fn a_forgotten_flow_gets_source_nat_and_the_others_keep_their_state() {
     });
 }
 
-/// Entries may be on their way during a commit, and a node of release 0.3.0 goes on sending them.
+/// Entries may be on their way during a commit.
 #[test]
 fn replicated_entries_follow_the_rules_of_the_node_that_gets_them() {
     cluster::run("open-late", true, |cluster: &mut Cluster| {
@@ -119,7 +119,7 @@ fn replicated_entries_follow_the_rules_of_the_node_that_gets_them() {
         for entry in &mut entries {
             let SyncEntry::Flow(flow) = entry else { continue };
             let mut bytes = flow.to_bytes();
-            // When its filters change, release 0.3.0 clears the role for a subscriber's packets.
+            // A revoked flow lacks the role for its subscriber's packets.
             bytes[39] &= !u8::from(bytes[12..16] == PUBLIC_HOST.entry().address.octets());
             *flow = FlowEntry::from_bytes(&bytes);
         }

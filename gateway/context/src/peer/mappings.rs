@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub struct MappingBatch {
     /// Concatenated [`Mapping::to_octets`] values in base64.
     mappings: String,
-    /// The same for [`FlowEntry::to_bytes`]. Release 0.2.0 ignores it.
+    /// The same for [`FlowEntry::to_bytes`].
     #[serde(default, skip_serializing_if = "String::is_empty")]
     flows: String,
 }
