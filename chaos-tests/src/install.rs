@@ -203,10 +203,7 @@ impl Site {
         for (i, machine) in self.machines.iter().enumerate() {
             fs::copy(&args.deb, machine.path("root/tandem.deb"))
                 .with_context(|| args.deb.display().to_string())?;
-            machine.run("nft", &["add table inet tandem_purged; add table inet other"])?;
             dpkg_install(machine)?;
-            let tables = machine.run("nft", &["list tables"])?;
-            ensure!(tables.contains("other") && !tables.contains("tandem"), "{tables}");
             let enabled = machine.run("sh", &["-c", "systemctl is-enabled bngd || true"])?;
             ensure!(enabled.trim() == "disabled", "installing enables the daemon: {enabled}");
             ensure!(machine.property("bngd", "ActiveState")? == "inactive", "daemon started");

@@ -11,18 +11,16 @@ use crate::interfaces::wireguard;
 use crate::qos::Trees;
 use crate::routing::hairpin::HOP_MAC;
 use crate::routing::host_routes::HostRoutes;
-use crate::routing::pools::{GATEWAY_PROTOCOL, ROUTE_PROTOCOL, Routes};
+use crate::routing::pools::{GATEWAY_PROTOCOL, Routes};
 use crate::routing::static_routes::INTERGROUP_TABLE;
 use crate::routing::uplinks;
-use crate::sys::rtnl::{dump_routes, failed, ignore_missing};
+use crate::sys::rtnl::{failed, ignore_missing};
 use crate::sys::tool::{IP, NFT, TC};
 use aya::programs::TcAttachType;
 use netlink_packet_route::address::{AddressAttribute, AddressMessage};
-use netlink_packet_route::route::{RouteAddress, RouteAttribute};
-use rtnetlink::RouteMessageBuilder;
 use serde::Deserialize;
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::path::Path;
 
@@ -38,7 +36,6 @@ pub(super) async fn remove_routing(
 ) -> Result<(), DataplaneError> {
     let routes = Routes::open().await?;
     let mut results = vec![remove_host_routes(cfg, &routes).await];
-    // The pool routes are still there, and name the gateways.
     results.push(remove_loopback_addresses(&routes, keep).await);
 
     let has_ipv6 = Path::new("/proc/sys/net/ipv6").exists();
@@ -68,25 +65,6 @@ async fn remove_host_routes(cfg: &Config, routes: &Routes) -> Result<(), Datapla
     routes.change_host_routes(&installed, &HostRoutes::new()).await
 }
 
-/// Returns the source addresses of the pool routes. They are the gateways, which release 0.4.0 did not mark.
-async fn pool_sources(routes: &Routes) -> Result<BTreeSet<IpAddr>, DataplaneError> {
-    let mut sources = BTreeSet::new();
-    for query in [
-        RouteMessageBuilder::<Ipv4Addr>::new_static().protocol(ROUTE_PROTOCOL).build(),
-        RouteMessageBuilder::<Ipv6Addr>::new_static().protocol(ROUTE_PROTOCOL).build(),
-    ] {
-        let listed = dump_routes(&routes.handle, query).await?;
-        for attribute in listed.iter().flat_map(|route| &route.attributes) {
-            if let RouteAttribute::PrefSource(RouteAddress::Inet(source)) = attribute {
-                sources.insert(IpAddr::V4(*source));
-            } else if let RouteAttribute::PrefSource(RouteAddress::Inet6(source)) = attribute {
-                sources.insert(IpAddr::V6(*source));
-            }
-        }
-    }
-    Ok(sources)
-}
-
 fn is_marked(attribute: &AddressAttribute) -> bool {
     if let AddressAttribute::Label(label) = attribute {
         return SERVICE_LABELS.contains(&label.as_str());
@@ -103,8 +81,7 @@ async fn remove_loopback_addresses(
     keep: &BTreeSet<IpAddr>,
 ) -> Result<(), DataplaneError> {
     let error = |e| failed("remove the gateway addresses".to_owned(), &e);
-    let mut unmarked = pool_sources(routes).await?;
-    unmarked.insert(NasAddress::LOCAL.into());
+    let unmarked = BTreeSet::from([NasAddress::LOCAL.into()]);
     let mut result = Ok(());
     for message in routes.loopback_addresses().await? {
         let is_ours = message.attributes.iter().any(is_marked) || is_among(&message, &unmarked);

@@ -108,8 +108,6 @@ pub(super) fn restore_table(
     for (address, down) in batch::all(&maps.down, "sessions_down")? {
         let Some(&group) = groups.get(&down.slot) else { continue };
         let mut placed = abi::placed(address, &down, group);
-        // Release 0.3.0 has no `session_slots` map, so it is empty after an upgrade from that release.
-        maps.session_slots.store(down.index, down.slot.into());
         if let Some(up) = up.get(&abi::up_key(&placed.entry)) {
             placed.entry.rate.up_bps = up.rate.bps();
         }

@@ -35,7 +35,7 @@ pub(crate) struct HostRoute {
     pub(crate) interface: u32,
     /// MTU in bytes.
     pub(crate) mtu: u16,
-    /// Same as the pool route's. Unspecified in routes left by older releases.
+    /// Same as the pool route's.
     pub(crate) next_hop: IpAddr,
     /// Source address of ICMP errors.
     pub(crate) source: Option<IpAddr>,
@@ -199,11 +199,11 @@ fn parse(message: &RouteMessage) -> Option<(IpNet, HostRoute)> {
     }
     let net = IpNet::new(address?, message.header.destination_prefix_length).ok()?;
     let is_external = message.attributes.contains(&RouteAttribute::Priority(EXTERNAL_METRIC));
-    let next_hop = match net {
-        IpNet::V4(_) if !is_external && net.prefix_len() < net.max_prefix_len() => return None,
-        IpNet::V4(_) => next_hop.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
-        IpNet::V6(_) => next_hop?,
-    };
+    // Inside the pools, an IPv4 subscriber has only a single address.
+    if net.addr().is_ipv4() && !is_external && net.prefix_len() < net.max_prefix_len() {
+        return None;
+    }
+    let next_hop = next_hop?;
     Some((net, HostRoute { interface: interface?, mtu: mtu?, next_hop, source, is_external }))
 }
 
