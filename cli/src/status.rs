@@ -30,7 +30,7 @@ pub(crate) async fn doctor(global: &Global) -> Result<(), CliError> {
 /// Formats a problem: its cause and ID, and below them the details.
 fn describe(problem: &Problem, now: UnixMs) -> String {
     let mut heading = format!("{}: {}", problem.severity.label(), problem.cause);
-    // A node of release 0.4.0 sends no ID.
+    // What only `doctor` finds has no ID.
     if !problem.id.is_empty() {
         heading = format!("{heading} [{}]", problem.id);
     }

@@ -79,10 +79,6 @@ impl Client {
         call.query = query_of(query);
         call.body = Some(file);
         let mut stream = self.open_stream(&call).await?;
-        if !stream.has_lines() {
-            // A node of release 0.2.0 reports no progress.
-            return stream.into_answer().await;
-        }
         loop {
             match stream.next_line().await?.ok_or_else(|| stream.ended_early())? {
                 ImportProgress::Done { report } => {

@@ -1,8 +1,6 @@
 //! Responses that are read while they arrive.
 
-use super::{
-    Answer, Call, Client, ClientError, RESPONSE_BYTES_MAX, display_url, receive, transport,
-};
+use super::{Call, Client, ClientError, RESPONSE_BYTES_MAX, display_url, receive, transport};
 use api::JSON_LINES;
 use api::types::ErrorBody;
 use reqwest::{Response, header};
@@ -84,15 +82,6 @@ impl ResponseStream {
                 Err(_) => return Err(ClientError::Timeout { url: self.url.clone() }),
             }
         }
-    }
-
-    pub(super) fn has_lines(&self) -> bool {
-        self.response.headers().get(header::CONTENT_TYPE).is_some_and(|given| given == JSON_LINES)
-    }
-
-    /// Reads the body as an ordinary response.
-    pub(super) async fn into_answer<T: DeserializeOwned>(self) -> Result<Answer<T>, ClientError> {
-        receive(self.url, self.response).await?.enveloped()
     }
 
     fn foreign(&self, cause: String) -> ClientError {

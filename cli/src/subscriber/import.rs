@@ -7,9 +7,7 @@ use crate::import_file::read_import;
 use crate::output;
 use api::text::title_key;
 use api::types::FieldError;
-use api::types::import::{
-    ImportColumn, ImportProgress, ImportQuery, ImportReport, Sample, StateCounts,
-};
+use api::types::import::{ImportColumn, ImportProgress, ImportQuery, ImportReport, Sample};
 use clap::Args;
 use client::{Answer, Client, ClientError};
 use import::customer_file::Field;
@@ -162,12 +160,10 @@ fn mapping(column: &ImportColumn) -> Option<String> {
 fn summary(report: &ImportReport) -> String {
     let ImportReport { added, changed, unchanged, skipped, encoding, unused, .. } = report;
     let prefix = if report.dry_run { "nothing was written; dry run: " } else { "" };
-    let mut lines =
-        vec![format!("{prefix}{added} added, {changed} changed, {unchanged} unchanged")];
-    // A node of release 0.4.0 does not count the states.
-    if report.states != StateCounts::default() {
-        lines.push(format!("states: {}", report.states));
-    }
+    let mut lines = vec![
+        format!("{prefix}{added} added, {changed} changed, {unchanged} unchanged"),
+        format!("states: {}", report.states),
+    ];
     if *skipped > 0 {
         lines.push(format!("rows left out: {skipped}"));
     }

@@ -262,13 +262,11 @@ impl NodeContext {
 
         // A witness has no ports.
         let mut candidates = BTreeMap::new();
-        let mut connectivity = BTreeMap::new();
         let mut bytes = None;
         if let Some(plane) = &self.config.dataplane {
             for group in state.groups() {
                 // Only the reader can judge the kernel's lag, since this node may not know the latest revision.
                 let group_facts = self.group_facts(group.id, Revision(0));
-                connectivity.insert(group.id, group_facts.connectivity.clone());
                 candidates.insert(group.id, self.candidate_of(&node_facts, group_facts));
             }
             // The host's interface counters have nothing to do with a simulated node.
@@ -285,7 +283,6 @@ impl NodeContext {
         Status {
             is_core_congested,
             candidates,
-            connectivity,
             profile: Some(self.config.profile.to_string()),
             problems: self.problems(),
             applied: state.applied(),

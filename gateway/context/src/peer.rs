@@ -263,31 +263,28 @@ pub struct Status {
     /// Bytes received and sent by its access ports since they were created.
     #[serde(default, rename = "octets")]
     pub bytes: Option<(u64, u64)>,
-    /// Why its store has failed; `None` if it works. Older builds exit instead.
+    /// Why its store has failed; `None` if it works.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store_failure: Option<String>,
-    /// Whether its disk is slow, nearly full or read-only. Older builds omit this.
+    /// Whether its disk is slow, nearly full or read-only.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub disk_fault: bool,
-    /// Where it accepts cluster traffic besides its cluster address. Older builds omit this.
+    /// Where it accepts cluster traffic besides its cluster address.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub additional_addresses: Vec<std::net::IpAddr>,
-    /// Its paths to the other members. Older builds omit this.
+    /// Its paths to the other members.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub paths: Vec<status::cluster_path::PathStatus>,
-    /// A data node's ports and routes for each group. Only release 0.4.0 needs this beside `candidates`.
-    #[serde(default, rename = "reach", skip_serializing_if = "BTreeMap::is_empty")]
-    pub connectivity: BTreeMap<GroupId, Connectivity>,
-    /// A data node's report on itself for each group, whatever the lag of its kernel. Release 0.4.0 omits this.
+    /// A data node's report on itself for each group, whatever the lag of its kernel.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub candidates: BTreeMap<GroupId, Candidate>,
-    /// Whether its core port is congested. Release 0.4.0 omits this.
+    /// Whether its core port is congested.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_core_congested: bool,
-    /// Its timer profile. Older builds omit this.
+    /// Its timer profile.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub profile: Option<String>,
-    /// The results of its own health checks. Older builds omit this.
+    /// The results of its own health checks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<status::problem::Problem>,
 }
@@ -299,12 +296,12 @@ impl Status {
         if let Some(candidate) = self.candidates.get(&group) {
             return candidate.clone();
         }
-        // The node runs release 0.4.0, or does not know the group yet. Its other fields have most of the facts.
+        // The node does not know the group yet. Its other fields have most of the facts.
         let facts = GroupFacts {
             kernel: self.programmed.map_or(Kernel::Failed, Kernel::Programmed),
             needed: Revision(0),
             is_forwarding: self.open.contains_key(&group),
-            connectivity: self.connectivity.get(&group).cloned().unwrap_or_default(),
+            connectivity: Connectivity::default(),
             core_address_holder: None,
         };
         let mut candidate = Candidate::of(&NodeFacts::default(), facts);

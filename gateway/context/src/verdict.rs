@@ -40,7 +40,7 @@ pub struct Candidate {
     /// Whether an obstacle [impairs forwarding](Obstacle::impairs_forwarding).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub impaired: bool,
-    /// Its problems of the [`FAILOVER_CHECKS`]. Release 0.4.0 omits them.
+    /// Its problems of the [`FAILOVER_CHECKS`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
 }

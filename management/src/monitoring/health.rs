@@ -55,7 +55,6 @@ pub(crate) fn problems(
     all.extend(statuses.values().flat_map(|status| status.problems.iter().cloned()));
     all.extend(mixed_profiles(&state, statuses));
     all.extend(ports::unequal(&state, statuses));
-    all.extend(older_release(&state, statuses));
     all.extend(stored::problems(&state, context.store.now()));
     all.extend(resources::cluster_problems(context));
     all.extend(operator_login::problems(&state));
@@ -79,19 +78,6 @@ fn mixed_profiles(state: &State, statuses: &BTreeMap<NodeId, Status>) -> Option<
     let next_step =
         format!("{}. Set the same cluster.profile in every bngd.toml.", each.join(", "));
     Some(HealthCheck::Timers.warning("The members have different timer profiles", next_step))
-}
-
-/// Reports the members whose release has no health checks.
-fn older_release(state: &State, statuses: &BTreeMap<NodeId, Status>) -> Option<Problem> {
-    // Only a release with health checks reports its timer profile.
-    let is_older = |id: &NodeId| statuses.get(id).is_some_and(|status| status.profile.is_none());
-    let older = state.nodes().filter(|node| is_older(&node.id)).map(|node| node.name.as_str());
-    let older = older.collect::<Vec<_>>().join(", ");
-    if older.is_empty() {
-        return None;
-    }
-    let cause = format!("An older release without health checks runs on {older}");
-    Some(HealthCheck::Redundancy.warning(cause, "Finish the upgrade."))
 }
 
 /// Requests the status of every member. Omits those that do not respond.

@@ -39,7 +39,7 @@ pub struct PathStatus {
     pub remote_address: IpAddr,
     /// Whether the other member responds on this path. Quorum lease messages use all paths that are up.
     pub up: bool,
-    /// Seconds for which the path has been down. Absent while it is up, and from release 0.4.0.
+    /// Seconds for which the path has been down. Absent while it is up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub down_s: Option<u64>,
     /// Whether Raft, forwarded writes and requests to the other member use this path.

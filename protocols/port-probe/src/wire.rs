@@ -41,7 +41,6 @@ pub struct Standing {
     /// Whether the node is the active node of a group.
     pub is_active: bool,
     /// In a reply: the node's own port is congested or lacks a VLAN, so lost probes are not the requester's fault.
-    /// Release 0.4.0 neither sets nor reads it.
     pub is_port_impaired: bool,
 }
 

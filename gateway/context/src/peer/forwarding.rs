@@ -11,7 +11,7 @@ pub struct ForwardingStatus {
     pub shaper: Option<String>,
     /// Name of the overhead profile, if packets count as more than their IP length.
     pub overhead: Option<String>,
-    /// `fast` or `stack`; from release 0.2.0 also `connections`.
+    /// `fast` or `stack`.
     pub forwarding: Option<String>,
     /// Packets dropped because the CGNAT port block was exhausted.
     pub refused: u64,

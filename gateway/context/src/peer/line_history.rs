@@ -81,8 +81,8 @@ pub struct Day {
     ranges: Box<[Range; STEPS]>,
 }
 
-/// Wire format of a [`Day`]: the newest step, and the samples and ranges in hexadecimal. Release 0.4.0 cannot read
-/// ranges, so a day without any omits them.
+/// Wire format of a [`Day`]: the newest step, and the samples and ranges in hexadecimal. A day without
+/// ranges omits them.
 #[derive(Serialize, Deserialize)]
 struct WireDay(
     u64,

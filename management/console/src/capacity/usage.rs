@@ -93,8 +93,7 @@ pub(crate) fn of_addresses(pool: &PoolInfo) -> Usage {
 pub(crate) fn of_port_blocks(pool: &PoolInfo) -> Option<Usage> {
     let nat = pool.nat.as_ref()?;
     let mut range = nat.public.clone();
-    // A node of 0.4.0 reports 0.
-    if (1..nat.blocks).contains(&nat.room_when_busy) {
+    if nat.room_when_busy < nat.blocks {
         let room = crate::text::count(nat.room_when_busy);
         range += &format!(", enough for {room} subscribers if all need further blocks at once");
     }

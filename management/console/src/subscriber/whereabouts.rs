@@ -90,7 +90,6 @@ impl<'a> Whereabouts<'a> {
     pub(super) fn may_be_among(&self, affected: &Affected) -> bool {
         match affected {
             Affected::Nobody => false,
-            // A node of release 0.4.0 does not say whom its problems affect.
             Affected::Everybody | Affected::Unknown => true,
             Affected::Group { group } => self.may_be_in(group),
             Affected::Port { group, port, .. } => {

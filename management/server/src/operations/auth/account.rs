@@ -100,7 +100,7 @@ pub async fn stream_ticket(
         generation: user.generation,
         permissions: caller.permissions.names(),
         expires_at: api.now().plus_secs(TICKET_LIFETIME_S),
-        credential_ref: Some(credential_ref),
+        credential_ref,
     };
     let op = records::put(Collection::Ticket, &sha256(&ticket), &document, Expect::Any);
     let command = Command::Documents(DocumentBatch::from(vec![op]));

@@ -127,7 +127,5 @@ pub async fn redeem_ticket(api: &Api, ticket: &str) -> Result<(Identity, Credent
     let identity = records::identity(&state, user);
     let scope = ticket.permissions.iter().filter_map(|name| name.parse().ok()).collect();
     let permissions = identity.permissions.intersection(scope);
-    // Tickets from older builds lack this field; the client must request a new one.
-    let credential_ref = ticket.credential_ref.ok_or(ApiError::Unauthorized)?;
-    Ok((Identity { permissions, ..identity }, credential_ref))
+    Ok((Identity { permissions, ..identity }, ticket.credential_ref))
 }

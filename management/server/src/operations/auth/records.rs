@@ -93,8 +93,8 @@ pub(super) struct TicketDoc {
     pub(super) permissions: Vec<String>,
     pub(super) expires_at: UnixMs,
     /// The credential that created the ticket.
-    #[serde(default, rename = "hold")]
-    pub(super) credential_ref: Option<CredentialRef>,
+    #[serde(rename = "hold")]
+    pub(super) credential_ref: CredentialRef,
 }
 
 pub(super) fn sha256(text: &str) -> String {
