@@ -198,7 +198,7 @@ pub(crate) async fn run(global: &Global, command: ConfigCommand) -> Result<(), C
         }),
         ConfigCommand::History => output::answer(json, &client.config_history().await?, history),
         ConfigCommand::Load { file } => {
-            let text = std::fs::read_to_string(&file).map_err(|e| CliError::file(&file, e))?;
+            let text = read_text(&file)?;
             let tree = parse_tree(&text).map_err(|e| CliError::file(&file, e))?;
             let answer = client.config_load(&tree).await?;
             print_edit(json, &answer)?;
@@ -358,9 +358,19 @@ async fn diff(json: bool, client: &Client, from: u64, to: Option<u64>) -> Result
     output::text(if is_same { "no difference".to_owned() } else { lines(&changes) })
 }
 
+/// Reads a file that an editor or a shell has written. JSON is Unicode, so no code page is guessed for its secrets.
+fn read_text(path: &std::path::Path) -> Result<String, CliError> {
+    let bytes = std::fs::read(path).map_err(|error| CliError::file(path, error))?;
+    let decoded = import::text::decode(&bytes, None);
+    if decoded.is_in_code_page() || decoded.is_malformed {
+        return Err(CliError::file(path, "is not in Unicode: save it as UTF-8"));
+    }
+    Ok(decoded.text)
+}
+
 /// Parses a configuration tree, either bare or inside the envelope of `config show --json`.
 fn parse_tree(text: &str) -> Result<Value, serde_json::Error> {
-    let tree: Value = serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
+    let tree: Value = serde_json::from_str(text)?;
     let is_envelope = tree.get("status").is_some();
     if is_envelope && let Some(inner) = tree.pointer("/data/config") {
         return Ok(inner.clone());
@@ -537,7 +547,7 @@ async fn edit(json: bool, client: &Client) -> Result<(), CliError> {
             "{program} exited with {status}: nothing was changed"
         )));
     }
-    let after = std::fs::read_to_string(file.path()).map_err(|e| CliError::file(file.path(), e))?;
+    let after = read_text(file.path())?;
     if after == before {
         // With --json, print a response of the same form as after an edit.
         let present = client.config_compare().await?;

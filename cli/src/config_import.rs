@@ -20,7 +20,7 @@ pub(crate) struct ImportArgs {
     /// The group that gets the pools. Required if there are several.
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
-    /// Encoding of the file, such as windows-1251. Default: Unicode, or else windows-1252.
+    /// Encoding of the file, such as windows-1251. Default: detected.
     #[arg(long, value_name = "NAME")]
     encoding: Option<String>,
 }

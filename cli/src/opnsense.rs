@@ -30,14 +30,13 @@ fn mapping(text: &str) -> Result<(String, String), &'static str> {
         .ok_or("is not like opt1=port2")
 }
 
-/// Reads a file in UTF-8, or else in Latin-1, as old versions save it. The node refuses one that is too large.
+/// Reads a file, which old versions save in Latin-1. The node refuses one that is too large.
 fn read(path: &Path) -> std::io::Result<String> {
     let mut bytes = Vec::new();
     std::fs::File::open(path)?
         .take(OpnsenseRequest::XML_BYTES_MAX as u64 + 1)
         .read_to_end(&mut bytes)?;
-    Ok(String::from_utf8(bytes)
-        .unwrap_or_else(|error| error.as_bytes().iter().copied().map(char::from).collect()))
+    Ok(import::text::decode(&bytes, None).text)
 }
 
 fn report(import: &OpnsenseImport, is_applied: bool) -> String {

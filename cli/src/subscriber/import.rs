@@ -28,7 +28,7 @@ pub(crate) struct ImportArgs {
     /// Report the result without changing anything.
     #[arg(long)]
     dry_run: bool,
-    /// Encoding of the file, such as windows-1251. Default: Unicode, or else windows-1252.
+    /// Encoding of the file, such as windows-1251. Default: detected.
     #[arg(long, value_name = "NAME")]
     encoding: Option<String>,
     /// Unit of the rates that have none in their cell or title: bit, k, M or G.

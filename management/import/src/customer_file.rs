@@ -39,16 +39,11 @@ use api::types::import::{
 };
 use api::types::local_user::{LocalUserRequest, UserState};
 use columns::Columns;
-use encoding_rs::{
-    Encoding, GBK, IBM866, KOI8_R, WINDOWS_1250, WINDOWS_1251, WINDOWS_1252, WINDOWS_1253,
-    WINDOWS_1254, WINDOWS_1256,
-};
 use model::{Rate, Subscriber, UnixMs};
 use options::Options;
 use questions::View;
 use sheet::Sheet;
 use std::collections::BTreeSet;
-use titles::Title;
 
 /// Maximum number of customers in one file.
 pub const CUSTOMERS_MAX: usize = 100_000;
@@ -147,39 +142,6 @@ fn parse(text: &str, options: &Options) -> Result<Sheet, ApiError> {
     radcheck::by_user(layout::sheet(table, options).ok_or_else(|| file_error(NO_HEADER))?)
 }
 
-/// Returns the code page in which the start of a file has more known titles and states than in Windows-1252.
-fn code_page(bytes: &[u8]) -> Option<&'static Encoding> {
-    if std::str::from_utf8(bytes).is_ok() || bytes.contains(&0) {
-        return None;
-    }
-    let head = &bytes[..bytes.len().min(4096)];
-    // Of equal code pages, `max_by_key` takes the last.
-    let pages = [
-        GBK,
-        WINDOWS_1256,
-        WINDOWS_1253,
-        WINDOWS_1254,
-        WINDOWS_1250,
-        IBM866,
-        KOI8_R,
-        WINDOWS_1251,
-        WINDOWS_1252,
-    ];
-    let best = pages.into_iter().max_by_key(|encoding| {
-        let text = encoding.decode_without_bom_handling(head).0;
-        let cells = text.split([',', ';', '\t', '|', '\r', '\n']);
-        cells.filter(|cell| is_known_word(cell)).count()
-    });
-    best.filter(|encoding| *encoding != WINDOWS_1252)
-}
-
-/// Whether a cell is a known title or state that depends on the code page.
-fn is_known_word(cell: &str) -> bool {
-    // A letter that is decoded as a symbol drops out of the word, and the rest may be known by chance.
-    let has_letters = cell.chars().any(|c| !c.is_ascii() && c.is_alphabetic());
-    has_letters && (Title::new(cell).meaning.is_some() || words::state(cell).is_some())
-}
-
 impl From<TableError> for ApiError {
     fn from(error: TableError) -> Self {
         file_error(error.to_string())
@@ -275,6 +237,9 @@ impl CustomerFile {
                 file.errors.push(line, "", sheet::SHIFTED.to_owned());
             }
             file.read_rows(&sheet, &columns, &options);
+            if options.is_encoding_guessed {
+                file.show_decoded_name();
+            }
         }
         for message in header_errors {
             file.errors.push(sheet.line, "", message);
@@ -291,7 +256,7 @@ impl CustomerFile {
     }
 
     fn open_text(&mut self, bytes: &[u8], options: &mut Options) -> Result<Sheet, ApiError> {
-        let decoded = decode(bytes, options.encoding.or_else(|| code_page(bytes)))?;
+        let decoded = decode(bytes, options.encoding)?;
         let name = decoded.encoding.name();
         if decoded.is_malformed {
             return Err(file_error(format!(
@@ -299,8 +264,7 @@ impl CustomerFile {
             )));
         }
         name.clone_into(&mut self.encoding);
-        options.is_encoding_guessed =
-            options.encoding.is_none() && decoded.encoding == WINDOWS_1252;
+        options.is_encoding_guessed = options.encoding.is_none() && decoded.is_in_code_page();
         parse(&decoded.text, options)
     }
 
@@ -324,6 +288,22 @@ impl CustomerFile {
         // Their cells have counted among the columns' values.
         if sheet.rows.len() < count {
             *columns = Columns::of(sheet, options);
+        }
+    }
+
+    /// Quotes a name that depends on the guessed code page, so that the operator can tell whether the guess is right.
+    fn show_decoded_name(&mut self) {
+        let sample = self.rows.iter().find_map(|row| {
+            let LocalUserRequest { full_name, street_address, plan, .. } = &row.request;
+            let mut texts =
+                [Some(&row.username), full_name.as_ref(), street_address.as_ref(), plan.as_ref()]
+                    .into_iter()
+                    .flatten();
+            Some((row.line, texts.find(|text| !text.is_ascii())?))
+        });
+        if let Some((line, name)) = sample {
+            let encoding = &self.encoding;
+            self.warnings.push(|| format!("line {line} reads {name:?} in {encoding}; if that is wrong, name the file's encoding"));
         }
     }
 

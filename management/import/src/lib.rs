@@ -10,3 +10,4 @@ pub mod libreqos;
 pub mod rehearsal;
 mod syntax;
 pub mod table;
+pub mod text;

@@ -1,10 +1,11 @@
-//! Tolerant CSV reader for spreadsheet exports: detects the encoding and the separator, and skips text or empty rows
+//! Tolerant CSV reader for spreadsheet exports: detects the separator, and skips text or empty rows
 //! above the header.
 
 pub(crate) mod workbook;
 
+use crate::text::Decoded;
 use api::text::{title_key, unescape_cell};
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use encoding_rs::Encoding;
 use std::io::Read as _;
 
 /// Cell separators, most likely first.
@@ -80,7 +81,7 @@ pub enum TableError {
     #[error("the file is empty")]
     Empty,
     /// The file is binary, such as an image.
-    #[error("the file is not text: save it as CSV")]
+    #[error("the file is not text: save it as CSV, or name its encoding with --encoding")]
     Binary,
     /// The file has too many rows.
     #[error("the file has more than {ROWS_MAX} rows: split it")]
@@ -101,40 +102,17 @@ pub enum TableError {
     },
 }
 
-/// Detects the encoding: by BOM, then UTF-16 without BOM, then UTF-8, falling back to Windows-1252.
-fn encoding(bytes: &[u8]) -> &'static Encoding {
-    if let Some((encoding, _)) = Encoding::for_bom(bytes) {
-        return encoding;
-    }
-    // In UTF-16, every other byte of ASCII text is zero.
-    let head = &bytes[..bytes.len().min(1000)];
-    let empty = |place: usize| head.iter().skip(place).step_by(2).filter(|o| **o == 0).count();
-    match (empty(0) * 4 > head.len(), empty(1) * 4 > head.len()) {
-        (false, true) => UTF_16LE,
-        (true, false) => UTF_16BE,
-        _ if std::str::from_utf8(bytes).is_ok() => UTF_8,
-        _ => WINDOWS_1252,
-    }
-}
-
-/// The text of a file, with `\n` as its line ending.
-pub(crate) struct Decoded {
-    pub(crate) text: String,
-    pub(crate) encoding: &'static Encoding,
-    /// Whether some bytes were invalid in that encoding.
-    pub(crate) is_malformed: bool,
-}
-
-/// Decodes a file. A byte order mark takes precedence over `given`.
+/// Decodes a file of lines, and gives it `\n` as its line ending.
 pub(crate) fn decode(
     bytes: &[u8],
     given: Option<&'static Encoding>,
 ) -> Result<Decoded, TableError> {
-    let (text, encoding, is_malformed) = given.unwrap_or_else(|| encoding(bytes)).decode(bytes);
-    if text.contains('\0') {
+    let mut decoded = crate::text::decode(bytes, given);
+    if decoded.text.contains('\0') {
         return Err(TableError::Binary);
     }
-    Ok(Decoded { text: text.replace("\r\n", "\n").replace('\r', "\n"), encoding, is_malformed })
+    decoded.text = decoded.text.replace("\r\n", "\n").replace('\r', "\n");
+    Ok(decoded)
 }
 
 /// Trims a cell unless it is in quotes. `raw` is the text of its row.
@@ -283,7 +261,7 @@ mod tests {
             let units = bom.then_some(0xfeff).into_iter().chain(text.encode_utf16());
             units.flat_map(|u| if big { u.to_be_bytes() } else { u.to_le_bytes() }).collect()
         };
-        let (latin, _, _) = WINDOWS_1252.encode(clean);
+        let (latin, _, _) = encoding_rs::WINDOWS_1252.encode(clean);
         let same = [
             format!("\u{feff}{clean}").into_bytes(),
             clean.replace('\n', "\r\n").into_bytes(),
@@ -294,12 +272,14 @@ mod tests {
             latin.into_owned(),
             utf_16(clean, false, true),
             utf_16(clean, true, true),
-            utf_16(clean, false, false),
-            utf_16(clean, true, false),
         ];
         for (n, bytes) in same.iter().enumerate() {
             assert_eq!(rows(bytes), want, "variant {n}");
         }
+        // Without a byte order mark, UTF-16 has to be named.
+        let unmarked = utf_16(clean, false, false);
+        assert!(Table::read(&unmarked).unwrap_err().to_string().contains("--encoding"));
+        assert_eq!(decode(&unmarked, Some(encoding_rs::UTF_16LE)).unwrap().text, clean);
         let declared = rows("sep=;\nuser;name\nann;x,y\n".as_bytes());
         assert_eq!(declared[1], (3, vec!["ann".to_owned(), "x,y".to_owned()]));
     }

@@ -188,11 +188,6 @@ pub(super) fn has_burst(cell: &str) -> bool {
         && pairs.next().is_some_and(|burst| burst.starts_with(|c| matches!(c, '1'..='9')))
 }
 
-/// Returns whether text that was decoded as Windows-1252 looks like another script, which has no ASCII letters.
-fn is_garbled(text: &str) -> bool {
-    text.split(|c: char| c.is_ascii()).any(|run| run.chars().count() >= 3)
-}
-
 /// A customer while its cells are read.
 #[derive(Default)]
 struct Draft {
@@ -366,12 +361,6 @@ impl Draft {
     ) -> Result<(), CellError> {
         let cell = row.cell(at);
         let field = column.field;
-        if field != Field::Skip && options.is_encoding_guessed && is_garbled(cell) {
-            return Err(CellError::Other(
-                "is not Western European text: name the file's encoding, as in --encoding windows-1251",
-            ));
-        }
-
         if matches!(field, Field::Username | Field::Plan)
             && let Some(what) = lost_value(cell)
         {

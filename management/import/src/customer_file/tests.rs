@@ -5,6 +5,7 @@ mod workbooks;
 
 use super::*;
 use api::types::FieldError;
+use encoding_rs::{IBM866, KOI8_R, WINDOWS_1250, WINDOWS_1251, WINDOWS_1252, WINDOWS_1254};
 use std::assert_matches;
 
 /// 2027-03-10.
@@ -277,10 +278,26 @@ fn whatever_is_in_doubt_is_refused_with_the_option_that_settles_it() {
 }
 
 #[test]
-fn a_guessed_encoding_is_refused_for_passwords_and_other_scripts() {
+fn a_code_page_is_detected_and_a_name_in_it_is_shown() {
+    for (encoding, name) in [
+        (WINDOWS_1250, "Łukasz Wałęsa"),
+        (WINDOWS_1251, "Олег Иванов"),
+        (WINDOWS_1252, "Jürgen Müller"),
+    ] {
+        let text = format!("username;password;name\na;x;{name}");
+        let file =
+            CustomerFile::read(&encoding.encode(&text).0, &ImportQuery::default(), NOW).unwrap();
+        assert_eq!(file.rows[0].request.full_name.as_deref(), Some(name));
+        assert!(file.warnings.first[0].contains(name), "{:?}", file.warnings);
+    }
+}
+
+#[test]
+fn a_guessed_encoding_is_refused_for_passwords() {
     let files = [
-        (WINDOWS_1251, "user;password\nОлег;x", "Олег password=x"),
+        (WINDOWS_1251, "user;password\nОлег;пароль", "Олег password=пароль"),
         (WINDOWS_1252, "user;password\na;süß1", "a password=süß1"),
+        (WINDOWS_1252, "user;password\na;pa£s", "a password=pa£s"),
     ];
     for (encoding, text, want) in files {
         let bytes = encoding.encode(text).0;

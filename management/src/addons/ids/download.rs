@@ -86,8 +86,8 @@ fn rules_in(mut file: Vec<u8>, bytes_max: usize) -> io::Result<String> {
 /// Appends the rules in a file, one per line, and drops everything else.
 fn append_rules(rules: &mut String, text: &[u8]) {
     // A backslash at the end of a line continues the rule.
-    let text = String::from_utf8_lossy(text).replace("\\\r\n", "").replace("\\\n", "");
-    for line in text.trim_start_matches('\u{feff}').lines().map(str::trim) {
+    let text = import::text::decode(text, None).text.replace("\\\r\n", "").replace("\\\n", "");
+    for line in text.lines().map(str::trim) {
         if RuleHeader::parse(line).is_some() {
             rules.push_str(line);
             rules.push('\n');

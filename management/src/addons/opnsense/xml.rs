@@ -70,7 +70,7 @@ pub(super) fn parse(xml: &str) -> Result<Element, XmlError> {
     if xml.trim_start().starts_with("---- BEGIN config.xml") {
         return Err(XmlError::Encrypted);
     }
-    let mut reader = quick_xml::Reader::from_str(xml.trim_start_matches('\u{feff}'));
+    let mut reader = quick_xml::Reader::from_str(xml);
     reader.config_mut().expand_empty_elements = true;
 
     // The elements whose closing tag is still to come, outermost first.

@@ -189,8 +189,8 @@ fn a_list_may_mix_pppoe_and_dhcp_and_have_headings_and_totals() {
 #[test]
 fn titles_reveal_other_code_pages() {
     for (encoding, text) in [
-        (WINDOWS_1250, "Login;Hasło;Status\na;ż;odłączony"),
-        (WINDOWS_1254, "Kullanıcı Adı;Şifre;Durum\na;ş;Askıda"),
+        (WINDOWS_1250, "Login;Hasło;Status\na;z;odłączony"),
+        (WINDOWS_1254, "Kullanıcı Adı;Şifre;Durum\na;s;Askıda"),
     ] {
         assert_eq!(read_with(&encoding.encode(text).0, &ImportQuery::default()), read(text));
     }
