@@ -71,23 +71,7 @@ pub(crate) fn parse_time(text: &str) -> Result<u64, String> {
 
 /// Formats Unix seconds as RFC 3339 in UTC.
 pub(crate) fn time(s: u64) -> String {
-    // Days since 0000-03-01, so that the leap day ends a year. An era of 400 years has 146,097 days.
-    let days = s / 86_400 + 719_468;
-    let era = days / 146_097;
-    let day_of_era = days % 146_097;
-    let year_of_era =
-        (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let months_since_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * months_since_march + 2) / 5 + 1;
-    let month =
-        if months_since_march < 10 { months_since_march + 3 } else { months_since_march - 9 };
-    let year = era * 400 + year_of_era + u64::from(month <= 2);
-
-    let hour = s % 86_400 / 3600;
-    let minute = s / 60 % 60;
-    let second = s % 60;
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
+    api::types::timestamp(api::model::UnixMs(s.saturating_mul(1000)))
 }
 
 /// Formats an optional value, with `-` for `None`.

@@ -22,9 +22,13 @@ pub(crate) fn dated_name(stem: &str, extension: &str, clock: &Clock) -> String {
 /// Formats a CSV row (RFC 4180). Cells are escaped against spreadsheet formula injection, because usernames are
 /// untrusted.
 pub(crate) fn row<T: AsRef<str>>(cells: &[T]) -> String {
-    let cells = cells.iter().map(|cell| api::safe_cell(cell.as_ref()).replace('"', "\"\""));
-    let cells: Vec<_> = cells.map(|cell| format!("\"{cell}\"")).collect();
-    cells.join(",") + "\r\n"
+    let mut writer = csv::WriterBuilder::new()
+        .quote_style(csv::QuoteStyle::Always)
+        .terminator(csv::Terminator::CRLF)
+        .from_writer(Vec::new());
+    // Writing to memory cannot fail.
+    let _infallible = writer.write_record(cells.iter().map(|cell| api::safe_cell(cell.as_ref())));
+    String::from_utf8_lossy_owned(writer.into_inner().unwrap_or_default())
 }
 
 /// Streams a CSV file. `read` takes a cursor and returns formatted rows and the next cursor.
