@@ -9,6 +9,7 @@ use super::kea::{Kea, Mode};
 use super::perfdhcp::{self, Exchanges, Offer, PREFIX_LEN, RANGE, RELAY, SERVER};
 use crate::access::services::commit;
 use crate::lab::cluster::{GROUP, Settings, eventually, pause};
+use crate::lab::netns::ip_batch;
 use crate::lab::subscribers::{Plan, Wholesale};
 use crate::lab::wholesale;
 use crate::scenario::{Lab, spinner};
@@ -166,7 +167,7 @@ pub async fn run(args: SetupArgs) -> Result<()> {
     wholesale::wait_for_port(&lab.cluster).await?;
     let network = lab.cluster.topology();
     let mut bench = Bench {
-        client: network.add_host("acc", "perf", &format!("{RELAY}/{PREFIX_LEN}"))?,
+        client: add_relay_agent(&lab).await?,
         kea: Kea::start(network, Mode::Alone, scratch.path()).await?,
         pair: Kea::start(network, Mode::HotStandby, scratch.path()).await?,
         lab,
@@ -189,6 +190,17 @@ pub async fn run(args: SetupArgs) -> Result<()> {
     }
     println!("{}", serde_json::to_string(&report)?);
     Ok(())
+}
+
+/// Adds perfdhcp's host, and returns its namespace. It relays from its own MAC address, so the cluster must trust it.
+async fn add_relay_agent(lab: &Lab) -> Result<String> {
+    const MAC: model::MacAddr = model::MacAddr([2, 0x0b, 0, 0, 0, 2]);
+    let ns = lab.cluster.topology().add_host("acc", "perf", &format!("{RELAY}/{PREFIX_LEN}"))?;
+    ip_batch(Some(&ns), &format!("link set acc address {MAC}\n"))?;
+    let address = RELAY.parse()?;
+    lab.cluster.request(async |c| c.allow(address, true).await).await?;
+    lab.cluster.request(async |c| c.bind(address, Some(MAC)).await).await?;
+    Ok(ns)
 }
 
 /// Adds the pool for perfdhcp's clients, with the same range as Kea's.
