@@ -17,13 +17,6 @@ use std::sync::Arc;
 
 const USAGE: Usage = Usage { octets_up: 1, packets_up: 2, octets_down: 3, packets_down: 4 };
 
-/// Returns a cluster at the level that adds accounting.
-fn cluster() -> Cluster {
-    let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_OF_FIRST_RELEASE });
-    cluster
-}
-
 pub(super) fn login(terms: Terms) -> Option<Box<Authorisation>> {
     let (username, is_accounted) = ("u@isp".to_owned(), true);
     Some(Box::new(Authorisation {
@@ -81,7 +74,7 @@ fn account(cluster: &mut Cluster, update: AccountingUpdate) {
 
 #[test]
 fn every_way_to_end_a_session_leaves_one_record() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let hung_up = up(&mut cluster, 1).id;
     let (reset, replaced) = (up(&mut cluster, 2).id, up(&mut cluster, 3).id);
     let timeout = Terms { session_timeout_s: Some(60), ..Terms::default() };
@@ -118,7 +111,7 @@ fn every_way_to_end_a_session_leaves_one_record() {
 
 #[test]
 fn a_stop_is_sent_after_its_counters_arrive_and_its_start_is_delivered() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let session = up(&mut cluster, 1);
     cluster.done(Command::Disconnect { session: session.id, reason: DownReason::AdminReset });
     let ready = |cluster: &Cluster| -> Vec<bool> {
@@ -145,7 +138,7 @@ fn a_stop_is_sent_after_its_counters_arrive_and_its_start_is_delivered() {
 
 #[test]
 fn a_takeover_creates_no_records() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     up(&mut cluster, 1);
     let before = queue(&cluster.state);
     cluster.run(Command::Acquire { group: EAST, node: B, epoch: Epoch(2) });
@@ -159,7 +152,7 @@ fn a_takeover_creates_no_records() {
 
 #[test]
 fn sessions_without_accounting_leave_no_record() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::at_level(LEVEL_OF_FIRST_RELEASE);
     let id = cluster.up(pppoe(1, 1, "u")).id;
     cluster.down(id);
     assert_eq!(queue(&cluster.state), []);
@@ -167,7 +160,7 @@ fn sessions_without_accounting_leave_no_record() {
 
 #[test]
 fn a_coa_changes_a_running_session() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::at_level(LEVEL_OF_FIRST_RELEASE);
     let class = vec![vec![7]];
     let begun = cluster.up(accounted(pppoe(1, 1, "u"), Terms { class, ..Terms::default() }));
     let terms = Terms { session_timeout_s: Some(60), ..Terms::default() };
@@ -197,7 +190,7 @@ fn a_coa_changes_a_running_session() {
 
 #[test]
 fn records_are_restored_from_a_snapshot() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let first = up(&mut cluster, 1).id;
     up(&mut cluster, 2);
     cluster.done(Command::Disconnect { session: first, reason: DownReason::AdminReset });
@@ -217,7 +210,7 @@ fn records_are_restored_from_a_snapshot() {
 
 #[test]
 fn a_full_queue_drops_the_oldest_starts_before_stops() {
-    let session = up(&mut cluster(), 1);
+    let session = up(&mut Cluster::new(), 1);
     let (reason, usage, counted_by) = (DownReason::UserRequest, None, None);
     let end = Some(SessionEnd { reason, usage, counted_by });
     // Timestamps of the oldest remaining records. Below `LEVEL_ENDS_LAST`, eviction is by age only.
@@ -246,7 +239,7 @@ fn a_full_queue_drops_the_oldest_starts_before_stops() {
 
 #[test]
 fn a_returned_block_is_free_on_record_and_reported_before_the_stop() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     cluster.state.level = crate::command::LEVEL_SUPPORTED;
     let mut pool = ppp_pool();
     pool.nat.as_mut().unwrap().extra_blocks = 2;

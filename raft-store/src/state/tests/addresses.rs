@@ -101,7 +101,7 @@ fn session_ids_wrap_around_and_skip_used_ones() {
 
 #[test]
 fn a_public_address_and_port_resolve_to_their_session() {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::at_level(1);
     let sessions: Vec<_> = (1..=4).map(|n| cluster.up(pppoe(n, n.into(), "u"))).collect();
     let table = [
         ("198.51.100.1", 16_383, None),

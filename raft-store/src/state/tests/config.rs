@@ -117,7 +117,7 @@ fn a_pool_is_validated() {
 
 #[test]
 fn a_pool_change_must_fit_existing_sessions() {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::at_level(1);
     cluster.done(Command::PutGroup(group(2)));
     let session = cluster.up(pppoe(1, 1, "u"));
     assert_eq!(session.address, ip("10.0.0.10"));

@@ -3,8 +3,8 @@
 use super::fixture::*;
 use crate::change::Change;
 use crate::command::{
-    Command, DocKey, DocumentBatch, DocumentOp, Expect, LEVEL_SAFE_DEFAULTS, LEVEL_SUPPORTED,
-    Refusal, Reply, RequestId,
+    Command, DocKey, DocumentBatch, DocumentOp, Expect, LEVEL_SAFE_DEFAULTS, Refusal, Reply,
+    RequestId,
 };
 use crate::{Section, State};
 use model::{ApiRole, Collection, DownReason, Rate, Revision, SessionId};
@@ -13,12 +13,6 @@ use std::sync::Arc;
 
 /// `kind hex`, one record a line, as in `frozen.txt`.
 const FROZEN: &str = include_str!("frozen_documents.txt");
-
-fn cluster() -> Cluster {
-    let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: 2 });
-    cluster
-}
 
 pub(super) fn put(collection: Collection, key: &str, value: &[u8], expect: Expect) -> DocumentOp {
     let key = DocKey::Named(key.to_owned());
@@ -64,7 +58,7 @@ fn keys(state: &State, collection: Collection) -> Vec<&str> {
 
 #[test]
 fn a_document_records_its_creation_and_last_write() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let keys = run(&mut cluster, vec![put(Collection::Setting, "dns", b"one", Expect::Any)]);
     assert_eq!(keys, ["dns"]);
     assert_eq!(cluster.changes, [changed(Collection::Setting, "dns")]);
@@ -86,7 +80,7 @@ fn a_document_records_its_creation_and_last_write() {
 #[test]
 fn a_failed_precondition_reports_the_current_revision() {
     let collection = Collection::Config;
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     run(&mut cluster, vec![put(collection, "here", b"1", Expect::Absent)]);
     let at = Revision(cluster.index);
     let conflict = |key: &str, revision| {
@@ -123,7 +117,7 @@ fn a_failed_precondition_reports_the_current_revision() {
 
 #[test]
 fn a_batch_is_applied_whole_and_in_order_or_not_at_all() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let collection = Collection::Webhook;
     run(&mut cluster, vec![put(collection, "old", b"1", Expect::Any)]);
     let mut ops = vec![
@@ -152,7 +146,7 @@ fn a_batch_is_applied_whole_and_in_order_or_not_at_all() {
 
 #[test]
 fn a_retried_batch_is_not_applied_twice() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let audit = || batch(vec![log(Collection::Audit, b"login")]);
     let first = cluster.run_as(Some(RequestId::new(9, 1)), audit());
     assert_eq!(cluster.run_as(Some(RequestId::new(9, 1)), audit()), first);
@@ -162,7 +156,7 @@ fn a_retried_batch_is_not_applied_twice() {
 
 #[test]
 fn keys_from_the_revision_sort_as_they_were_written() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let mut written = vec![];
     for _ in 0..12 {
         let ops = (0..12).map(|_| log(Collection::Audit, b"x")).collect();
@@ -179,7 +173,7 @@ fn keys_from_the_revision_sort_as_they_were_written() {
 
 #[test]
 fn pages_go_forwards_and_backwards_without_a_gap() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let collection = Collection::RadiusUser;
     for key in ["b", "d", "a", "c", "e"] {
         run(&mut cluster, vec![put(collection, key, b"", Expect::Any)]);
@@ -204,7 +198,7 @@ fn pages_go_forwards_and_backwards_without_a_gap() {
 
 #[test]
 fn a_full_collection_evicts_the_least_recently_written() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let collection = Collection::ConfigArchive;
     let max = collection.limits().documents_max;
     for n in 0..max {
@@ -229,7 +223,7 @@ fn a_full_collection_evicts_the_least_recently_written() {
 
 #[test]
 fn a_full_collection_without_eviction_refuses_writes() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let collection = Collection::Role;
     let limits = collection.limits();
     let full = Refusal::CollectionFull { collection };
@@ -253,7 +247,7 @@ fn a_full_collection_without_eviction_refuses_writes() {
 
 #[test]
 fn values_keys_and_batches_have_size_limits() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let collection = Collection::WebhookCursor;
     let max = collection.limits().value_octets_max;
     run(&mut cluster, vec![put(collection, &"k".repeat(255), &vec![1; max], Expect::Any)]);
@@ -275,7 +269,7 @@ fn values_keys_and_batches_have_size_limits() {
 
 #[test]
 fn commands_in_a_batch_are_atomic_with_its_documents() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let user = |name| Command::PutApiUser(api_user(name, ApiRole::operator()));
     let audit = || log(Collection::Audit, b"user added");
     let with = |also, op| Command::Documents(DocumentBatch { ops: vec![op], also: vec![also] });
@@ -328,18 +322,12 @@ fn count_of(state: &State, source: u8) -> usize {
     state.documents(SHARED).filter(|(_, document)| document.value[0] == source).count()
 }
 
-fn cluster_with_audit_kinds() -> Cluster {
-    let mut cluster = cluster();
-    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
-    cluster
-}
-
 #[test]
 fn a_flood_from_one_source_evicts_only_its_own_oldest_documents() {
     let limits = SHARED.limits();
     // Size of the other source's documents; size and number of those in the flood.
     for (other, size, count) in [(2_000, 40, 2_400), (40, limits.value_octets_max, 400)] {
-        let mut cluster = cluster_with_audit_kinds();
+        let mut cluster = Cluster::new();
         append(&mut cluster, b'a', other, 400);
         let flood = append(&mut cluster, b'b', size, count);
         assert_eq!(count_of(&cluster.state, b'a'), 400, "a flood of {size} bytes each");
@@ -351,7 +339,7 @@ fn a_flood_from_one_source_evicts_only_its_own_oldest_documents() {
 
 #[test]
 fn busy_sources_get_equal_shares_also_after_a_snapshot() {
-    let mut cluster = cluster_with_audit_kinds();
+    let mut cluster = Cluster::new();
     let max = SHARED.limits().documents_max;
     append(&mut cluster, b'a', 40, max);
     let mut restored = cluster.clone();
@@ -365,7 +353,7 @@ fn busy_sources_get_equal_shares_also_after_a_snapshot() {
 
 #[test]
 fn a_write_to_a_full_collection_succeeds_when_it_is_the_largest_source() {
-    let mut cluster = cluster_with_audit_kinds();
+    let mut cluster = Cluster::new();
     let limits = SHARED.limits();
     let ops: Vec<_> = (0..limits.documents_max).map(|n| log(SHARED, &n.to_be_bytes())).collect();
     for ops in ops.chunks(200) {
@@ -378,7 +366,7 @@ fn a_write_to_a_full_collection_succeeds_when_it_is_the_largest_source() {
 
 #[test]
 fn later_writes_remove_documents_after_their_retention_period() {
-    let mut cluster = cluster_with_audit_kinds();
+    let mut cluster = Cluster::new();
     run(&mut cluster, vec![log(Collection::Audit, b"a"), log(Collection::AuditChange, b"a")]);
     append(&mut cluster, b'a', 40, 3);
     // Seconds that pass before a write, and the documents that remain after it.
@@ -395,7 +383,9 @@ fn later_writes_remove_documents_after_their_retention_period() {
 
 /// Returns a cluster with a rewritten named document and two appended ones.
 fn filled() -> Cluster {
-    let mut cluster = cluster();
+    // The frozen records have the revisions of these entries.
+    let mut cluster = Cluster::at_level(1);
+    cluster.done(Command::RaiseLevel { level: 2 });
     run(&mut cluster, vec![put(Collection::Config, "running", b"{\"v\":1}", Expect::Any)]);
     cluster.now_s += 5;
     run(&mut cluster, vec![put(Collection::Config, "running", b"{\"v\":2}", Expect::Any)]);
@@ -441,13 +431,12 @@ fn corrupt_document_records_never_panic() {
 
 #[test]
 fn a_role_that_a_user_has_cannot_be_deleted() {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::at_level(LEVEL_SAFE_DEFAULTS - 1);
     let (collection, key) = (Collection::Role, "noc".to_owned());
     let delete = Command::Documents(
         vec![DocumentOp::Delete { collection, key, expect: Expect::Any }].into(),
     );
     cluster.done(Command::PutApiUser(api_user("ann", ApiRole::new("noc"))));
-    cluster.done(Command::RaiseLevel { level: LEVEL_SAFE_DEFAULTS - 1 });
     assert_matches!(cluster.run(delete.clone()), Reply::Documents { .. }, "an old log replays");
     cluster.done(Command::RaiseLevel { level: LEVEL_SAFE_DEFAULTS });
     assert_eq!(cluster.refused(delete.clone()), Refusal::InUse("user ann has role noc".to_owned()));

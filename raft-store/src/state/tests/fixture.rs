@@ -105,7 +105,7 @@ pub(super) fn api_user(username: &str, role: ApiRole) -> ApiUser {
 
 pub(super) fn bootstrap() -> Bootstrap {
     Bootstrap {
-        level: 1,
+        level: crate::LEVEL_SUPPORTED,
         cluster_id: ClusterId("test".to_owned()),
         nodes: vec![node(1, NodeRole::Data), node(2, NodeRole::Data), node(3, NodeRole::Witness)],
         groups: vec![group(1)],
@@ -161,8 +161,13 @@ impl Cluster {
 
     /// Returns a bootstrapped cluster in which node A owns the group at epoch 1.
     pub(super) fn new() -> Self {
+        Self::at_level(crate::LEVEL_SUPPORTED)
+    }
+
+    /// Like [`Self::new`], for the rules under which the log of an older release replays.
+    pub(super) fn at_level(level: u32) -> Self {
         let mut cluster = Self::empty();
-        let reply = cluster.run(Command::Bootstrap(Box::new(bootstrap())));
+        let reply = cluster.run(Command::Bootstrap(Box::new(Bootstrap { level, ..bootstrap() })));
         assert_eq!(reply, Reply::Done);
         let acquired = cluster.run(Command::Acquire { group: EAST, node: A, epoch: Epoch(1) });
         assert_matches!(acquired, Reply::Acquired { .. });

@@ -2,7 +2,7 @@
 
 use super::fixture::*;
 use crate::State;
-use crate::command::{Command, HoldEnd, HoldRequest, LEVEL_SUPPORTED, Refusal, Reply};
+use crate::command::{Command, HoldEnd, HoldRequest, Refusal, Reply};
 use model::{ClusterId, Epoch, NodeId, NodeRole, Revision};
 use std::assert_matches;
 
@@ -20,7 +20,6 @@ fn acquire() -> Command {
 
 fn on_hold() -> Cluster {
     let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
     cluster.done(hold(A, 1, 600));
     cluster
 }

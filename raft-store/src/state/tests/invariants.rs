@@ -2,7 +2,7 @@
 
 use super::fixture::*;
 use super::ipv6::ipv6_pool;
-use crate::command::{Command, LEVEL_SUPPORTED, PutStatic};
+use crate::command::{Command, PutStatic};
 use crate::{InvariantViolation, State};
 use model::{Session, StaticSession};
 use std::sync::Arc;
@@ -11,7 +11,6 @@ use std::sync::Arc;
 /// those two sessions.
 fn sample() -> (State, Arc<Session>, Arc<Session>) {
     let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
     cluster.done(Command::PutPool(ipv6_pool(0)));
     cluster.up(lease(3, b"", None));
     let (address, fixed) =

@@ -79,7 +79,6 @@ pub(super) fn host(n: u8) -> SessionOp {
 /// Returns a cluster with IPv6 for PPPoE.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_OF_FIRST_RELEASE });
     cluster.done(Command::PutPool(ipv6_pool(0)));
     cluster
 }
@@ -179,7 +178,8 @@ fn a_declined_address_is_blocked_until_the_session_ends() {
 
 #[test]
 fn requested_prefixes_are_assigned_exactly_or_refused() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::at_level(LEVEL_OF_FIRST_RELEASE);
+    cluster.done(Command::PutPool(ipv6_pool(0)));
     let second = Pool {
         name: "zz".to_owned(),
         range: "10.0.0.20-10.0.0.29".parse().unwrap(),
@@ -253,7 +253,6 @@ fn an_ipoe_session_lasts_as_long_as_the_longer_of_its_leases() {
 /// Returns a cluster with IPv6 for both PPPoE and IPoE.
 fn cluster_of_hosts() -> Cluster {
     let mut cluster = cluster();
-    cluster.done(Command::RaiseLevel { level: LEVEL_OF_FIRST_RELEASE });
     cluster.done(Command::PutPool(Pool { ipv6: networks(1), ..dhcp_pool() }));
     cluster
 }
@@ -307,7 +306,6 @@ fn a_pppoe_session_replaces_the_hosts_ipv6_only_session() {
 #[test]
 fn a_host_gets_no_session_from_a_pool_without_ipv6() {
     let mut cluster = cluster();
-    cluster.done(Command::RaiseLevel { level: LEVEL_OF_FIRST_RELEASE });
     assert_eq!(cluster.op_refused(host(1)), Refusal::UnknownPool);
 }
 

@@ -3,17 +3,11 @@
 use super::fixture::*;
 use super::reservations::{by_mac, reserved};
 use crate::change::Change;
-use crate::command::{Command, LEVEL_SUPPORTED, LeaseEdit, Refusal, SessionOp};
+use crate::command::{Command, LeaseEdit, Refusal, SessionOp};
 use crate::{Section, SnapshotError, State};
 use model::{DownReason, Rate};
 use std::assert_matches;
 use std::net::Ipv4Addr;
-
-fn cluster() -> Cluster {
-    let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
-    cluster
-}
 
 fn allow(address: Ipv4Addr, allowed: bool) -> Command {
     Command::EditLease { address, edit: LeaseEdit::Allow(allowed) }
@@ -27,7 +21,7 @@ fn is_allowed_on(cluster: &Cluster, address: Ipv4Addr) -> bool {
 
 #[test]
 fn a_blocked_client_stays_blocked_across_leases_until_allowed() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let (first, other) = (cluster.up(lease(1, b"", None)), cluster.up(lease(2, b"", None)));
     cluster.done(allow(first.address, false));
     assert_matches!(cluster.changes[..], [Change::SessionChanged(_)], "the change is published");
@@ -51,7 +45,7 @@ fn a_blocked_client_stays_blocked_across_leases_until_allowed() {
 
 #[test]
 fn the_next_holder_of_a_blocked_clients_address_is_not_blocked() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let gone = cluster.up(lease(1, b"", None));
     cluster.done(allow(gone.address, false));
     cluster.down(gone.id);
@@ -67,7 +61,7 @@ fn the_next_holder_of_a_blocked_clients_address_is_not_blocked() {
 
 #[test]
 fn a_policy_on_a_reserved_address_applies_to_any_holder() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let address = ip("10.0.1.7");
     let rate = Rate { down_bps: 7, up_bps: 7 };
     cluster.done(Command::PutPool(reserved(&[("10.0.1.7", by_mac(1))])));
@@ -96,7 +90,7 @@ fn a_policy_on_a_reserved_address_applies_to_any_holder() {
 
 #[test]
 fn a_rate_on_a_dynamic_address_ends_with_the_lease() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let session = cluster.up(lease(1, b"", None));
     let (address, rate) = (session.address, Rate { down_bps: 7, up_bps: 7 });
     cluster.done(Command::EditLease { address, edit: LeaseEdit::Rate(rate) });
@@ -112,7 +106,6 @@ fn only_dhcp_addresses_accept_a_policy() {
     let mut cluster = Cluster::new();
     let leased = cluster.up(lease(1, b"", None)).address;
     let ppp = cluster.up(pppoe(2, 2, "u")).address;
-    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
     for address in [ppp, ip("10.0.1.9"), ip("192.0.2.1")] {
         for edit in
             [LeaseEdit::Allow(true), LeaseEdit::Allow(false), LeaseEdit::Rate(Rate::default())]
@@ -127,7 +120,7 @@ fn only_dhcp_addresses_accept_a_policy() {
 
 #[test]
 fn policy_snapshot_records_are_frozen_and_restored() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     cluster.done(Command::PutPool(reserved(&[("10.0.1.7", by_mac(1))])));
     let leased = cluster.up(lease(2, b"", None));
     cluster.done(allow(leased.address, false));

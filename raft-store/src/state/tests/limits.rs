@@ -1,7 +1,6 @@
 use super::fixture::*;
 use crate::command::{
-    Command, Entry, LEVEL_SESSION_LIMIT, LEVEL_SUPPORTED, OpReply, PppUp, Refusal, Reply,
-    SessionBatch, SessionLimits, SessionOp,
+    Command, Entry, OpReply, PppUp, Refusal, Reply, SessionBatch, SessionLimits, SessionOp,
 };
 use model::{Epoch, Revision, SessionId};
 
@@ -16,13 +15,6 @@ fn connect(n: u8, sid: u16, user: &str, configured: SessionLimits) -> SessionOp 
 
 fn limits(per_host: u16, per_line: u16, per_user: u16) -> SessionLimits {
     SessionLimits { per_host, per_line, per_user, deny: false }
-}
-
-/// Returns a cluster at the level that adds session limits.
-fn cluster() -> Cluster {
-    let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
-    cluster
 }
 
 fn sids(cluster: &Cluster) -> Vec<u16> {
@@ -43,7 +35,7 @@ fn the_oldest_session_is_replaced_at_the_limit() {
         (limits(1, 2, 1), &[(1, "a"), (2, "b"), (1, "b")], &[3]),
     ];
     for (limits, attempts, left) in rows {
-        let mut cluster = cluster();
+        let mut cluster = Cluster::new();
         for (&(host, user), sid) in attempts.iter().zip(1..) {
             cluster.up(connect(host, sid, user, *limits));
         }
@@ -57,7 +49,7 @@ fn the_oldest_session_is_replaced_at_the_limit() {
 fn a_deny_limit_refuses_other_hosts_but_not_a_reconnecting_one() {
     for configured in [limits(1, 1, 0), limits(1, 0, 1)] {
         let configured = SessionLimits { deny: true, ..configured };
-        let mut cluster = cluster();
+        let mut cluster = Cluster::new();
         cluster.up(connect(1, 1, "a", configured));
         assert_eq!(cluster.op_refused(connect(2, 2, "a", configured)), Refusal::TooManySessions);
         cluster.up(connect(1, 3, "a", configured));
@@ -67,8 +59,7 @@ fn a_deny_limit_refuses_other_hosts_but_not_a_reconnecting_one() {
 
 #[test]
 fn a_full_cluster_refuses_a_further_session_but_not_one_that_replaces_another() {
-    let mut cluster = cluster();
-    cluster.done(Command::RaiseLevel { level: LEVEL_SESSION_LIMIT });
+    let mut cluster = Cluster::new();
     let first = cluster.up(connect(1, 1, "alice", limits(1, 0, 0)));
     // Placeholders, since real sessions would take a minute. The fixture's checks would reject them.
     let mut state = cluster.state;

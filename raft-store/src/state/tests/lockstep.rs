@@ -10,8 +10,8 @@ use super::routed::{routed, through};
 use crate::State;
 use crate::command::{
     AccountingUpdate, ChangeTerms, Command, DocumentBatch, Entry, Expect, GapNote, HostUp,
-    LEVEL_CHECKPOINTS, LEVEL_CUSTOMERS, LEVEL_SUPPORTED, LeaseEdit, LeaseGrant, PppUp, PutStatic,
-    RequestId, SessionBatch, SessionOp, StaticEdit,
+    LEVEL_CHECKPOINTS, LEVEL_CUSTOMERS, LeaseEdit, LeaseGrant, PppUp, PutStatic, RequestId,
+    SessionBatch, SessionOp, StaticEdit,
 };
 use model::{
     ApiRole, ApiUser, BanScope, Collection, DownReason, Epoch, FenceGap, GroupService, MoveReason,
@@ -282,7 +282,6 @@ proptest! {
         cut in 0..120_usize,
     ) {
         let mut one = Cluster::new();
-        one.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
         let mut two = one.clone();
         let mut three = None;
         let mut now_ms = 1_000_000;

@@ -9,12 +9,6 @@ fn line(name: &str) -> Vec<u8> {
     [&[1, u8::try_from(name.len()).unwrap()], name.as_bytes()].concat()
 }
 
-fn cluster(level: u32) -> Cluster {
-    let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level });
-    cluster
-}
-
 fn lease_on(n: u8, client_id: &[u8], circuit_id: &str) -> SessionOp {
     let mut op = lease(n, client_id, None);
     if let SessionOp::LeaseGrant(LeaseGrant { relay_info, .. }) = &mut op {
@@ -51,7 +45,7 @@ fn a_dhcp_client_is_identified_by_mac_address_and_line() {
         for (level, left) in
             [(LEVEL_HOSTS_AND_LINES, at_level), (LEVEL_HOSTS_AND_LINES - 1, below_level)]
         {
-            let mut cluster = cluster(level);
+            let mut cluster = Cluster::at_level(level);
             let first = cluster.up(lease(1, b"id", None));
             let second = cluster.up(lease(mac, client_id, None));
             let row = (mac, client_id, level);
@@ -70,7 +64,7 @@ fn a_circuit_id_reservation_moves_to_the_newest_device() {
     let client = ReservationKey::CircuitId(b"olt1 a".to_vec());
     let reserved = Reservation { client, hostname: String::new(), description: String::new() };
     for (level, moves) in [(LEVEL_HOSTS_AND_LINES, true), (LEVEL_HOSTS_AND_LINES - 1, false)] {
-        let mut cluster = cluster(level);
+        let mut cluster = Cluster::at_level(level);
         let mut pool = dhcp_pool();
         pool.reservations.insert(ip("10.0.1.4"), reserved.clone());
         cluster.done(Command::PutPool(pool));
@@ -96,7 +90,7 @@ fn pppoe_sessions_are_matched_by_account_and_circuit_id() {
         ("different case", (1, "ann", "a", "ann"), (2, "ANN", "b", "ann"), true),
     ];
     for (what, first, second, is_replaced) in rows {
-        let mut cluster = cluster(LEVEL_HOSTS_AND_LINES);
+        let mut cluster = Cluster::new();
         let mut up = |sid, (mac, user, line, name): Login<'_>| {
             cluster.up(connect(mac, sid, user, line, name)).id
         };
@@ -109,7 +103,7 @@ fn pppoe_sessions_are_matched_by_account_and_circuit_id() {
 #[test]
 fn a_fixed_address_moves_to_the_users_newest_session() {
     for level in [LEVEL_HOSTS_AND_LINES, LEVEL_HOSTS_AND_LINES - 1] {
-        let mut cluster = cluster(level);
+        let mut cluster = Cluster::at_level(level);
         cluster.done(Command::PutSubscriber(subscriber("ann", Some("10.0.0.12"))));
         let old = cluster.up(pppoe(1, 1, "ann"));
         let by_server = cluster.up(pppoe_at(3, 3, "bob", "10.0.0.13"));

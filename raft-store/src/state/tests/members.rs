@@ -1,8 +1,6 @@
 use super::fixture::*;
 use crate::change::Change;
-use crate::command::{
-    Bootstrap, Command, Expect, LEVEL_LOST_OWNERS, LEVEL_SUPPORTED, OpReply, Refusal, Reply,
-};
+use crate::command::{Bootstrap, Command, Expect, OpReply, Refusal, Reply};
 use model::{ApiRole, ApiUser, Epoch, GroupId, Node, NodeId, NodeRole, Revision, Secret, UnixMs};
 use std::assert_matches;
 
@@ -33,7 +31,7 @@ fn bootstrap_must_come_first_and_only_once() {
     assert_eq!(cluster.state.cluster_id().unwrap().0, "test");
     assert_eq!(cluster.state.jwt_secret().unwrap().expose(), "jwt");
     assert_eq!(cluster.state.cookie_key(), Some(&[1; 32]));
-    assert_eq!(cluster.state.level(), 1);
+    assert_eq!(cluster.state.level(), crate::LEVEL_SUPPORTED);
     let group = cluster.state.group(EAST).unwrap();
     assert_eq!((group.owner, group.epoch), (None, Epoch(0)), "the command's values are ignored");
     assert_eq!(group.revision, cluster.state.applied());
@@ -103,7 +101,7 @@ fn session_changes_of_a_former_owner_are_refused() {
 
 #[test]
 fn a_node_that_owns_a_group_stays_a_data_node() {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::at_level(1);
     assert_matches!(cluster.refused(Command::RemoveNode(A)), Refusal::InUse(_));
     let witness = Command::PutNode(node(1, NodeRole::Witness));
     assert_matches!(cluster.refused(witness), Refusal::InUse(_));
@@ -122,7 +120,6 @@ fn a_node_that_owns_a_group_stays_a_data_node() {
 fn removing_an_owner_leaves_its_group_unowned_and_fenced() {
     let mut cluster = Cluster::new();
     let session = cluster.up(pppoe(1, 1, "u")).id;
-    cluster.done(Command::RaiseLevel { level: LEVEL_LOST_OWNERS });
     cluster.done(Command::RemoveNode(A));
     assert_eq!(cluster.changes, [Change::GroupChanged(EAST), Change::NodeChanged(A)]);
     let group = cluster.state.group(EAST).unwrap();
@@ -174,7 +171,6 @@ fn a_join_token_ends_when_it_is_revoked_or_its_issuer_changes() {
         Command::PutApiUser(ApiUser { generation: eve().generation + 1, ..eve() }),
     ] {
         let mut cluster = Cluster::new();
-        cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
         cluster.done(Command::PutApiUser(eve()));
         cluster.done(issued_by(1, "eve"));
         cluster.done(issued_by(2, "admin"));
@@ -243,7 +239,6 @@ fn an_api_user_changes_only_if_the_precondition_holds() {
         expect,
     };
     let eve = || api_user("eve", ApiRole::new("noc"));
-    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
     assert_eq!(cluster.refused(change(eve(), Expect::Present)), Refusal::UnknownApiUser);
     cluster.now_s += 7;
     cluster.done(change(eve(), Expect::Absent));
@@ -280,7 +275,7 @@ fn an_api_user_changes_only_if_the_precondition_holds() {
 
 #[test]
 fn the_level_never_decreases() {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::at_level(1);
     for (level, want) in [(3, 3), (2, 3), (4, 4)] {
         cluster.done(Command::RaiseLevel { level });
         assert_eq!(cluster.state.level(), want);

@@ -1,18 +1,10 @@
 //! Draining, member replacement, the CGNAT log and recovery.
 
 use super::fixture::*;
-use crate::command::{
-    Command, DocKey, DocumentBatch, DocumentOp, Expect, LEVEL_OPERATIONS, Refusal, Reply,
-};
+use crate::command::{Command, DocKey, DocumentBatch, DocumentOp, Expect, Refusal, Reply};
 use crate::{NatRecord, State};
 use model::{ClusterId, Collection, Epoch, NodeId, NodeRole, UnixMs};
 use std::assert_matches;
-
-fn cluster() -> Cluster {
-    let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_OPERATIONS });
-    cluster
-}
 
 fn drain(node: NodeId, drained: bool) -> Command {
     Command::DrainNode { node, drained }
@@ -21,7 +13,6 @@ fn drain(node: NodeId, drained: bool) -> Command {
 #[test]
 fn a_node_stays_drained_until_it_is_undrained_or_removed() {
     let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_OPERATIONS });
     assert_eq!(cluster.refused(drain(NodeId(9), true)), Refusal::UnknownNode);
     cluster.done(drain(B, true));
     assert_eq!(cluster.changes.len(), 1);
@@ -50,7 +41,7 @@ fn a_member_is_replaced_in_one_entry_with_its_record_or_not_at_all() {
             vec![Command::RemoveNode(B), Command::UseJoinToken { hash: vec![hash; 32], node }];
         Command::Documents(DocumentBatch { ops: vec![record], also })
     };
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let expires_at = UnixMs(9_000_000);
     cluster.done(Command::PutJoinToken {
         hash: vec![1; 32],
@@ -79,7 +70,7 @@ fn a_member_is_replaced_in_one_entry_with_its_record_or_not_at_all() {
 
 #[test]
 fn the_cgnat_log_finds_ended_sessions_by_port_and_time() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let first = cluster.up(pppoe(1, 1, "first"));
     let block = first.nat.unwrap();
     cluster.now_s += 100;
@@ -115,7 +106,7 @@ fn the_cgnat_log_finds_ended_sessions_by_port_and_time() {
 
 #[test]
 fn a_recovered_state_never_reuses_revisions_or_epochs() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let kept = cluster.up(pppoe(1, 1, "u"));
     let successor = model::Node { id: NodeId(77), ..node(1, NodeRole::Data) };
     let recovered =

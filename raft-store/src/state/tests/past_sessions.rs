@@ -10,13 +10,6 @@ use model::{
     AgentIds, Authorisation, DownReason, Epoch, RadiusIdentity, SessionId, Subscriber, Usage,
 };
 
-/// Returns a cluster at the level that adds the history.
-fn cluster() -> Cluster {
-    let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_HISTORY });
-    cluster
-}
-
 /// Reports final counters for every session that lacks them.
 fn count(cluster: &mut Cluster, octets_up: u64, octets_down: u64) {
     let usage = Usage { octets_up, octets_down, ..Usage::default() };
@@ -42,7 +35,7 @@ fn run_session(cluster: &mut Cluster, username: &str) -> SessionId {
 
 #[test]
 fn an_ended_session_is_recorded_and_gets_its_counters_later() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let first = run_session(&mut cluster, "ann");
     let session = cluster.up(pppoe(1, 2, "ann"));
     cluster.run(Command::Acquire { group: EAST, node: B, epoch: Epoch(2) });
@@ -74,7 +67,7 @@ fn an_ended_session_is_recorded_and_gets_its_counters_later() {
 
 #[test]
 fn history_is_keyed_by_accounting_name_or_mac_address() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let mut op = pppoe(1, 1, "ANN");
     if let SessionOp::PppUp(PppUp { authorisation, .. }) = &mut op {
         let given = Authorisation {
@@ -96,7 +89,7 @@ fn history_is_keyed_by_accounting_name_or_mac_address() {
 
 #[test]
 fn the_oldest_sessions_are_evicted_per_customer_and_overall() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let other = run_session(&mut cluster, "bob");
     let sessions: Vec<_> =
         (0..PastSession::KEPT_EACH + 2).map(|_| run_session(&mut cluster, "ann")).collect();
@@ -109,7 +102,7 @@ fn the_oldest_sessions_are_evicted_per_customer_and_overall() {
 
 #[test]
 fn ended_sessions_are_restored_from_a_snapshot() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     for name in ["ann", "bob", "ann"] {
         run_session(&mut cluster, name);
     }
@@ -128,8 +121,7 @@ fn ended_sessions_are_restored_from_a_snapshot() {
 
 #[test]
 fn no_history_is_kept_below_its_level() {
-    let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_HISTORY - 1 });
+    let mut cluster = Cluster::at_level(LEVEL_HISTORY - 1);
     run_session(&mut cluster, "ann");
     cluster.run(Command::Acquire { group: EAST, node: B, epoch: Epoch(2) });
     assert_eq!(cluster.state.past_sessions(None).count(), 0);
@@ -149,8 +141,7 @@ fn the_history_ends_with_its_customer_in_every_spelling() {
     for (level, want) in
         [(LEVEL_SAFE_DEFAULTS - 1, &["bob", "ANN", "ann"][..]), (LEVEL_SAFE_DEFAULTS, &["bob"][..])]
     {
-        let mut cluster = cluster();
-        cluster.done(Command::RaiseLevel { level });
+        let mut cluster = Cluster::at_level(level);
         cluster.done(Command::PutSubscriber(subscriber("ann", None)));
         for name in ["ann", "ANN", "bob"] {
             run_session(&mut cluster, name);
@@ -163,8 +154,7 @@ fn the_history_ends_with_its_customer_in_every_spelling() {
 
 #[test]
 fn the_history_outlasts_a_lifted_block_and_the_removal_of_a_namesake() {
-    let mut cluster = cluster();
-    cluster.done(Command::RaiseLevel { level: LEVEL_SAFE_DEFAULTS });
+    let mut cluster = Cluster::new();
     for name in ["ann", "Ann"] {
         cluster.done(Command::PutSubscriber(subscriber(name, None)));
     }
@@ -185,8 +175,7 @@ fn ended_sessions_and_their_port_blocks_age_out() {
     for (level, want) in
         [(LEVEL_SAFE_DEFAULTS - 1, &["bob", "ann"][..]), (LEVEL_SAFE_DEFAULTS, &["bob"][..])]
     {
-        let mut cluster = cluster();
-        cluster.done(Command::RaiseLevel { level });
+        let mut cluster = Cluster::at_level(level);
         run_session(&mut cluster, "ann");
         run_session(&mut cluster, "bob");
         cluster.now_s += PastSession::KEPT_DAYS * 86_400;

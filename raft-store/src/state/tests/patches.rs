@@ -4,9 +4,7 @@ use super::documents::put;
 use super::fixture::*;
 use super::reservations::by_mac;
 use crate::State;
-use crate::command::{
-    Command, DocKey, DocumentBase, DocumentOp, Expect, LEVEL_SUPPORTED, Part, Refusal, Reply,
-};
+use crate::command::{Command, DocKey, DocumentBase, DocumentOp, Expect, Part, Refusal, Reply};
 use model::{Collection, Pool, Reservation, Revision};
 use proptest::prelude::*;
 use std::assert_matches;
@@ -22,12 +20,6 @@ pub(super) fn self_patch(
     let base = DocumentBase { collection, key: key.to_owned(), revision };
     let parts = vec![Part::Keep { from: 0, len: 1 }, Part::Insert(b"x".to_vec())];
     DocumentOp::Patch { collection, key: DocKey::Named(key.to_owned()), base, parts, expect }
-}
-
-fn cluster() -> Cluster {
-    let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
-    cluster
 }
 
 fn run(cluster: &mut Cluster, ops: Vec<DocumentOp>) -> Reply {
@@ -47,7 +39,7 @@ fn named(key: &str) -> DocKey {
 
 #[test]
 fn a_patch_applies_only_to_its_base_revision() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     run(&mut cluster, vec![put(Collection::Config, "running", b"one,two,three", Expect::Any)]);
     let at = cluster.index;
     let parts = || Part::between(b"one,two,three", b"one,2,three");
@@ -80,7 +72,7 @@ fn a_patch_applies_only_to_its_base_revision() {
 
 #[test]
 fn a_patch_cannot_exceed_the_size_limits() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     run(&mut cluster, vec![put(Collection::Config, "running", &[b'a'; 1 << 20], Expect::Any)]);
     let at = cluster.index;
     let whole = Part::Keep { from: 0, len: 1 << 20 };
@@ -117,7 +109,7 @@ fn reservations(all: &BTreeMap<u8, u8>) -> imbl::OrdMap<std::net::Ipv4Addr, Rese
 proptest! {
     #[test]
     fn editing_a_pool_equals_replacing_it(edits in prop::collection::vec(edit(), 1..30)) {
-        let mut cluster = cluster();
+        let mut cluster = Cluster::new();
         let other = pool("zz", model::GroupService::Dhcp, "10.0.1.20-10.0.1.22", "10.0.1.5");
         cluster.done(Command::PutPool(other));
         cluster.done(Command::PutSubscriber(subscriber("ann", Some("10.0.1.3"))));

@@ -2,9 +2,7 @@
 
 use super::fixture::*;
 use crate::State;
-use crate::command::{
-    ChangeTerms, Command, LEVEL_CUSTOMERS, LEVEL_PLANS, LEVEL_SOURCES, PppUp, SessionOp,
-};
+use crate::command::{ChangeTerms, Command, LEVEL_CUSTOMERS, LEVEL_PLANS, PppUp, SessionOp};
 use model::{
     Authorisation, EarlyId, Plan, PlanSet, Pool, PoolOptions, RadiusIdentity, Rate, Restriction,
     SessionId, Subscriber, Terms,
@@ -30,12 +28,6 @@ pub(super) fn customer(name: &str, plan: &str) -> Subscriber {
     Subscriber { plan: plan.to_owned(), ..subscriber(name, None) }
 }
 
-pub(super) fn cluster_at(level: u32) -> Cluster {
-    let mut c = Cluster::new();
-    c.done(Command::RaiseLevel { level });
-    c
-}
-
 fn naming(plan: &str) -> Terms {
     Terms { plan: Some(plan.to_owned()), ..Terms::default() }
 }
@@ -56,7 +48,7 @@ fn rates(c: &Cluster) -> Vec<u64> {
 
 #[test]
 fn radius_overrides_the_customer_who_overrides_the_pool() {
-    let mut c = cluster_at(LEVEL_PLANS);
+    let mut c = Cluster::at_level(LEVEL_PLANS);
     c.done(put([plan("a", 100), plan("b", 200), plan("c", 300)]));
     c.done(Command::PutPool(Pool {
         options: PoolOptions { plan: Some("c".into()), ..PoolOptions::default() },
@@ -79,7 +71,7 @@ fn radius_overrides_the_customer_who_overrides_the_pool() {
 
 #[test]
 fn a_label_changes_nothing_until_its_plan_exists_and_an_upgrade_keeps_own_rates() {
-    let mut c = cluster_at(LEVEL_CUSTOMERS);
+    let mut c = Cluster::at_level(LEVEL_CUSTOMERS);
     c.done(Command::PutSubscribers(vec![
         customer("ann", "gold"),
         customer(&at(3).mac.to_string(), "gold"),
@@ -100,7 +92,7 @@ fn a_label_changes_nothing_until_its_plan_exists_and_an_upgrade_keeps_own_rates(
 
 #[test]
 fn a_coa_switches_between_own_rates_and_plans_and_a_quota_overrides_both() {
-    let mut c = cluster_at(LEVEL_PLANS);
+    let mut c = Cluster::new();
     c.done(put([Plan { over_quota_rate: Some(rate(2)), ..plan("a", 100) }]));
     let session = c.up(login(1, "ann", Terms::default(), Some(rate(5)))).id;
     c.done(coa(session, naming("a"), None));
@@ -116,7 +108,7 @@ fn a_coa_switches_between_own_rates_and_plans_and_a_quota_overrides_both() {
 
 #[test]
 fn each_cause_restricts_a_running_session_until_it_is_gone() {
-    let mut c = cluster_at(LEVEL_PLANS);
+    let mut c = Cluster::at_level(LEVEL_PLANS);
     c.done(put([plan("open", 100), Plan { is_restricted: true, ..plan("shut", 1) }]));
     let session = c.up(login(1, "ann", Terms::default(), None)).id;
     let filter = |name: &str| {
@@ -147,7 +139,7 @@ fn each_cause_restricts_a_running_session_until_it_is_gone() {
 
 #[test]
 fn the_record_of_each_name_of_a_session_can_restrict_it() {
-    let mut c = cluster_at(LEVEL_SOURCES);
+    let mut c = Cluster::new();
     let given = Authorisation {
         identity: RadiusIdentity { username: "bob".into(), ..Default::default() },
         ..Authorisation::default()
@@ -170,7 +162,7 @@ fn the_record_of_each_name_of_a_session_can_restrict_it() {
 
 #[test]
 fn a_session_is_found_by_either_form_of_its_accounting_id_until_it_ends() {
-    let mut c = cluster_at(LEVEL_SOURCES);
+    let mut c = Cluster::new();
     for (n, early_id) in [(1, None), (2, Some(EarlyId(7)))] {
         let given = Authorisation {
             identity: RadiusIdentity { early_id, ..Default::default() },

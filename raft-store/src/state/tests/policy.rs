@@ -2,8 +2,8 @@ use super::fixture::*;
 use super::snapshots::read_damaged;
 use crate::change::Change;
 use crate::command::{
-    Command, DocKey, DocumentBatch, DocumentOp, Expect, LEVEL_SUPPORTED, OpReply, PutStatic,
-    Refusal, Reply, SessionOp, StaticEdit,
+    Command, DocKey, DocumentBatch, DocumentOp, Expect, OpReply, PutStatic, Refusal, Reply,
+    SessionOp, StaticEdit,
 };
 use crate::{Section, SnapshotError, State};
 use model::{
@@ -39,13 +39,6 @@ fn unban(network: &str, scope: BanScope) -> Command {
     Command::RemoveBan { network: network.parse().unwrap(), scope }
 }
 
-/// Returns a cluster at the level that adds static subscribers and bans.
-fn cluster() -> Cluster {
-    let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
-    cluster
-}
-
 /// Runs a command and returns the static subscriber in its reply.
 #[track_caller]
 fn subscriber_of(cluster: &mut Cluster, command: Command) -> Arc<Session> {
@@ -57,7 +50,7 @@ fn subscriber_of(cluster: &mut Cluster, command: Command) -> Arc<Session> {
 
 #[test]
 fn a_static_subscriber_must_be_in_an_ipoe_subnet() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     cluster.up(lease(1, b"", Some("10.0.1.3")));
     cluster.done(Command::PutSubscriber(subscriber("fixed", Some("10.0.1.4"))));
     for (address, want) in [
@@ -99,7 +92,7 @@ fn a_static_subscriber_must_be_in_an_ipoe_subnet() {
 
 #[test]
 fn only_host_addresses_in_ipoe_subnets_have_a_pool() {
-    let cluster = cluster();
+    let cluster = Cluster::new();
     let pool = |address| cluster.state.ipoe_pool_of(ip(address)).map(|pool| pool.name.as_str());
     for (address, want) in [
         ("10.0.1.2", Some("dhcp")),
@@ -115,7 +108,7 @@ fn only_host_addresses_in_ipoe_subnets_have_a_pool() {
 
 #[test]
 fn the_attachment_is_learned_within_the_bindings() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     subscriber_of(&mut cluster, put("10.0.1.2", FREE, None));
     let attachment_of =
         |cluster: &Cluster| cluster.state.static_by_address(ip("10.0.1.2")).unwrap().attachment;
@@ -150,7 +143,7 @@ fn the_attachment_is_learned_within_the_bindings() {
 
 #[test]
 fn a_pending_host_is_admitted_where_it_was_seen() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let session = subscriber_of(&mut cluster, put("10.0.1.2", FREE, Some(at(7))));
     assert_eq!(session.attachment, at(7));
     // A binding to another MAC address takes precedence.
@@ -161,7 +154,7 @@ fn a_pending_host_is_admitted_where_it_was_seen() {
 
 #[test]
 fn edits_change_one_setting_and_are_idempotent() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let first = subscriber_of(&mut cluster, put("10.0.1.2", FREE, Some(at(1))));
     let rate = Rate { down_bps: 7, up_bps: 8 };
     for (what, allowed, mac, rate) in [
@@ -191,7 +184,7 @@ fn edits_change_one_setting_and_are_idempotent() {
 
 #[test]
 fn no_frame_and_no_disconnect_ends_a_static_subscriber() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let session = subscriber_of(&mut cluster, put("10.0.1.2", FREE, Some(at(1))));
     let down = SessionOp::Down { session: session.id, reason: DownReason::UserRequest };
     assert_eq!(cluster.op_refused(down), Refusal::UnknownSession);
@@ -211,7 +204,7 @@ fn no_frame_and_no_disconnect_ends_a_static_subscriber() {
 
 #[test]
 fn invalid_mac_addresses_and_vlans_are_refused() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     for mac in [MacAddr::BROADCAST, MacAddr([1, 0, 0x5e, 0, 0, 1]), MacAddr([0; 6])] {
         let bound = StaticSession { mac: Some(mac), ..FREE };
         assert_matches!(cluster.refused(put("10.0.1.2", bound, None)), Refusal::Invalid(_));
@@ -232,7 +225,7 @@ fn invalid_mac_addresses_and_vlans_are_refused() {
 
 #[test]
 fn a_previous_owner_cannot_report_attachments() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     subscriber_of(&mut cluster, put("10.0.1.2", FREE, None));
     cluster.run(Command::Acquire { group: EAST, node: B, epoch: Epoch(2) });
     let replies = cluster.ops_as(A, 1, vec![seen("10.0.1.2", at(1))]);
@@ -243,7 +236,7 @@ fn a_previous_owner_cannot_report_attachments() {
 
 #[test]
 fn bans_are_idempotent_and_advance_every_group() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let revision = |cluster: &Cluster| cluster.state.group(EAST).unwrap().revision.0;
     cluster.done(ban("198.51.100.0/24", BanScope::All));
     assert_eq!(revision(&cluster), cluster.index, "no standby may take over without it");
@@ -267,7 +260,7 @@ fn bans_are_idempotent_and_advance_every_group() {
 
 #[test]
 fn the_cluster_does_not_ban_itself() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     for network in ["127.0.0.1/32", "127.0.0.0/8", "0.0.0.0/0"] {
         let refused = cluster.refused(ban(network, BanScope::All));
         assert_matches!(refused, Refusal::Invalid(_), "{network}: {refused:?}");
@@ -281,7 +274,9 @@ fn the_cluster_does_not_ban_itself() {
 
 /// Returns a cluster with every form of static subscriber and ban.
 fn full() -> Cluster {
-    let mut cluster = cluster();
+    // The frozen records have the revisions of these entries.
+    let mut cluster = Cluster::at_level(1);
+    cluster.done(Command::RaiseLevel { level: crate::LEVEL_SUPPORTED });
     subscriber_of(&mut cluster, put("10.0.1.2", FREE, Some(at(1))));
     let bound = StaticSession { mac: Some(at(2).mac), line: None, allowed: false };
     subscriber_of(&mut cluster, put("10.0.1.200", bound, None));
@@ -324,7 +319,7 @@ fn damaged_policy_records_never_panic() {
 
 #[test]
 fn a_policy_change_is_atomic_with_its_audit_record() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let with = |also: Vec<Command>| {
         let record = DocumentOp::Put {
             collection: Collection::Audit,

@@ -2,7 +2,7 @@
 
 use super::fixture::*;
 use super::ipv6::ipv6_pool;
-use super::plans::{cluster_at, customer, plan, put};
+use super::plans::{customer, plan, put};
 use crate::State;
 use crate::command::{Command, LEVEL_CUSTOMERS, LEVEL_PLANS, PppUp, Refusal, SessionOp};
 use model::{GroupService, Ipv6Net, Ipv6Request, Ipv6Use, Plan, Pool, PoolOptions, Subscriber};
@@ -38,7 +38,7 @@ fn a_pool_allocates_from_all_of_its_ranges() {
         extra_ranges: all.iter().map(|range| range.parse().unwrap()).collect(),
         ..PoolOptions::default()
     };
-    let mut c = cluster_at(LEVEL_PLANS);
+    let mut c = Cluster::new();
     c.done(small("a", 1, ranges(&["10.1.0.3-5", "10.9.0.7-8"])));
     for n in 1..=7 {
         c.up(SessionOp::PppUp(up(n, &format!("user{n}"))));
@@ -58,7 +58,7 @@ fn a_pool_allocates_from_all_of_its_ranges() {
 
 #[test]
 fn a_pool_takes_only_those_whom_it_is_for() {
-    let mut c = cluster_at(LEVEL_PLANS);
+    let mut c = Cluster::new();
     let none = PoolOptions::default;
     c.done(small("a-blocked", 1, PoolOptions { is_on_request: true, ..none() }));
     c.done(small("a-garden", 2, PoolOptions { is_restricted: true, ..none() }));
@@ -95,7 +95,7 @@ fn a_pool_takes_only_those_whom_it_is_for() {
 
 #[test]
 fn radius_may_assign_any_address_but_those_of_the_clusters_own_networks() {
-    let mut c = cluster_at(LEVEL_CUSTOMERS);
+    let mut c = Cluster::at_level(LEVEL_CUSTOMERS);
     assert_eq!(c.op_refused(framed(1, "203.0.113.7", "")), Refusal::AddressOutsidePool);
     c.done(Command::RaiseLevel { level: LEVEL_PLANS });
     assert_eq!(c.up(framed(1, "203.0.113.7", "")).nat, None);
@@ -110,7 +110,7 @@ fn radius_may_assign_any_address_but_those_of_the_clusters_own_networks() {
 
 #[test]
 fn a_prefix_outside_the_pools_has_one_holder_and_no_pool_can_grow_over_it() {
-    let mut c = cluster_at(LEVEL_PLANS);
+    let mut c = Cluster::new();
     c.done(Command::PutPool(ipv6_pool(0)));
     let rows = [
         ("2001:db8:7100::/56", true),
@@ -131,7 +131,7 @@ fn a_prefix_outside_the_pools_has_one_holder_and_no_pool_can_grow_over_it() {
 
 #[test]
 fn a_customers_fixed_prefix_goes_to_nobody_else() {
-    let mut c = cluster_at(LEVEL_PLANS);
+    let mut c = Cluster::new();
     c.done(Command::PutPool(ipv6_pool(0)));
     let fixed: Ipv6Net = "2001:db8:7000:100::/56".parse().unwrap();
     let with =

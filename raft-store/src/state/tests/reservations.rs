@@ -1,7 +1,7 @@
 //! DHCP reservations.
 
 use super::fixture::*;
-use crate::command::{Command, LEVEL_SUPPORTED, LeaseGrant, Refusal, SessionOp};
+use crate::command::{Command, LeaseGrant, Refusal, SessionOp};
 use crate::{Section, State};
 use model::{DhcpClient, DownReason, Pool, Reservation, ReservationKey};
 use std::net::Ipv4Addr;
@@ -32,13 +32,6 @@ fn from_line(n: u8, id: &[u8]) -> SessionOp {
     op
 }
 
-/// Returns a cluster at the level that adds reservations.
-fn cluster() -> Cluster {
-    let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
-    cluster
-}
-
 fn wanted(state: &State, n: u8) -> Option<Ipv4Addr> {
     let client = DhcpClient { attachment: at(n), client_id: b"", relay_info: b"" };
     state.reserved_address(EAST, Some("dhcp"), &client)
@@ -54,7 +47,7 @@ fn only_the_matching_client_gets_a_reserved_address() {
     ];
     for (client, own, other) in table {
         for address in ["10.0.1.7", "10.0.1.77"] {
-            let mut cluster = cluster();
+            let mut cluster = Cluster::new();
             cluster.done(Command::PutPool(reserved(&[(address, client.clone())])));
             if matches!(other, SessionOp::LeaseGrant(LeaseGrant { address: Some(_), .. })) {
                 cluster.op_refused(lease(2, b"", Some(address)));
@@ -68,7 +61,7 @@ fn only_the_matching_client_gets_a_reserved_address() {
 
 #[test]
 fn the_client_gets_only_its_reserved_address_even_in_a_full_pool() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     cluster.done(Command::PutPool(reserved(&[("10.0.1.7", by_mac(1))])));
     for n in 2..9 {
         cluster.up(lease(n, b"", None)); // the range has nine addresses, one of them the gateway
@@ -83,7 +76,7 @@ fn the_client_gets_only_its_reserved_address_even_in_a_full_pool() {
 
 #[test]
 fn an_earlier_holder_keeps_the_address_until_its_next_request() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let (holder, own) = (cluster.up(lease(2, b"", None)), cluster.up(lease(1, b"", None)));
     let address = holder.address.to_string();
     cluster.done(Command::PutPool(reserved(&[(&address, by_mac(1))])));
@@ -107,7 +100,7 @@ fn an_earlier_holder_keeps_the_address_until_its_next_request() {
 
 #[test]
 fn a_circuit_id_reservation_survives_a_unicast_renewal() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let line = ReservationKey::CircuitId(b"0/7".to_vec());
     cluster.done(Command::PutPool(reserved(&[("10.0.1.7", line)])));
     assert_eq!(wanted(&cluster.state, 1), None, "an unknown client without a lease");
@@ -120,7 +113,7 @@ fn a_circuit_id_reservation_survives_a_unicast_renewal() {
 
 #[test]
 fn a_declined_reservation_is_quarantined_and_then_reused() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     cluster.done(Command::PutPool(reserved(&[("10.0.1.77", by_mac(1))])));
     cluster.up(lease(1, b"", None));
     let decline = SessionOp::Decline { address: ip("10.0.1.77"), pool: "dhcp".to_owned() };
@@ -135,7 +128,7 @@ fn a_declined_reservation_is_quarantined_and_then_reused() {
 
 #[test]
 fn an_invalid_reservation_is_refused() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     cluster.done(Command::PutSubscriber(subscriber("fixed", Some("10.0.1.8"))));
     let table = [
         (vec![("10.0.1.5", by_mac(1))], "the gateway"),
@@ -163,7 +156,7 @@ fn an_invalid_reservation_is_refused() {
 
 #[test]
 fn a_snapshot_keeps_reservations_and_their_holders() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::new();
     let holder = cluster.up(lease(2, b"", None));
     let all = [(holder.address.to_string(), by_mac(1)), ("10.0.1.77".to_owned(), by_mac(3))];
     let all: Vec<_> = all.iter().map(|(a, c)| (a.as_str(), c.clone())).collect();

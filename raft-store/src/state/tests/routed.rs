@@ -2,7 +2,7 @@
 
 use super::fixture::*;
 use crate::State;
-use crate::command::{Command, LEVEL_SUPPORTED, LeaseGrant, OpReply, Refusal, SessionOp};
+use crate::command::{Command, LeaseGrant, OpReply, Refusal, SessionOp};
 use model::{Attachment, Pool, Relay, SessionKind, Vlans};
 use std::assert_matches;
 
@@ -25,7 +25,6 @@ pub(super) fn through(mut op: SessionOp, n: u8) -> SessionOp {
 
 fn cluster(routers: &[u8]) -> Cluster {
     let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
     cluster.done(Command::PutPool(routed(routers)));
     cluster
 }
@@ -70,7 +69,6 @@ fn a_routed_subscriber_moves_only_between_its_pools_routers() {
 #[test]
 fn a_routed_pool_needs_dhcp_without_link_prefixes() {
     let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
     let relays = routed(&[40]).relays;
     let ipv6 = super::ipv6::ipv6_pool(0).ipv6;
     let multicast_mac = model::MacAddr([1, 0, 0, 0, 0, 9]);

@@ -2,7 +2,7 @@
 //! tests cover local logins, the indexes and the upgrade.
 
 use super::fixture::*;
-use super::plans::{cluster_at, customer, plan};
+use super::plans::{customer, plan};
 use crate::State;
 use crate::command::{
     ChangeTerms, Command, LEVEL_OLDEST, LEVEL_SUPPORTED, LeaseGrant, PppUp, Refusal, SessionOp,
@@ -18,7 +18,7 @@ fn put(plans: impl Into<Vec<Plan>>, known: KnownNames) -> Command {
 }
 
 fn cluster_with_gold() -> Cluster {
-    let mut c = cluster_at(LEVEL_SUPPORTED);
+    let mut c = Cluster::new();
     c.done(put([plan("gold", 100)], KnownNames::default()));
     c
 }
@@ -53,7 +53,7 @@ fn one_unknown_plan_refuses_all_customers_of_the_entry() {
 
 #[test]
 fn a_customer_keeps_the_label_that_an_older_release_has_stored() {
-    let mut c = cluster_at(LEVEL_OLDEST);
+    let mut c = Cluster::at_level(LEVEL_OLDEST);
     c.done(Command::PutSubscriber(customer("bob", "label")));
     c.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
     c.done(Command::PutSubscriber(Subscriber { is_suspended: true, ..customer("bob", "label") }));
@@ -66,7 +66,7 @@ fn a_customer_keeps_the_label_that_an_older_release_has_stored() {
 
 #[test]
 fn a_filter_in_use_can_be_deleted_only_if_it_is_then_ignored() {
-    let mut c = cluster_at(LEVEL_SUPPORTED);
+    let mut c = Cluster::new();
     let names = vec!["late".to_owned()];
     c.done(put([], KnownNames { aliases: names.clone(), ..KnownNames::default() }));
     let id = c.up(login(1, "ann", Terms { filters: names.clone(), ..Terms::default() })).id;
@@ -125,7 +125,7 @@ fn a_removal_ends_the_sessions_that_radius_has_not_authorised() {
 
 #[test]
 fn only_a_deactivation_after_the_migration_restricts_a_session() {
-    let mut c = cluster_at(LEVEL_OLDEST);
+    let mut c = Cluster::at_level(LEVEL_OLDEST);
     c.done(Command::PutPlans(PlanSet { plans: vec![plan("gold", 100)], ..PlanSet::default() }));
     let [earlier, later] = [1, 2].map(|n| c.up(login(n, &format!("user{n}"), naming("gold"))).id);
     let deactivate = |session| {

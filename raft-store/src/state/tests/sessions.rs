@@ -2,8 +2,7 @@ use super::documents::log;
 use super::fixture::*;
 use crate::change::Change;
 use crate::command::{
-    Command, DocumentBatch, LEVEL_SUPPORTED, LeaseGrant, OpReply, PppUp, Refusal, Reply,
-    SessionBatch, SessionOp,
+    Command, DocumentBatch, LeaseGrant, OpReply, PppUp, Refusal, Reply, SessionBatch, SessionOp,
 };
 use model::{
     Collection, DownReason, Epoch, GroupId, GroupService, Rate, Revision, Session, SessionId,
@@ -40,7 +39,7 @@ fn downs(cluster: &Cluster) -> Vec<(SessionId, DownReason)> {
 
 #[test]
 fn a_pppoe_session_comes_up_with_everything_it_needs() {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::at_level(1);
     let session = cluster.up(pppoe(1, 7, "alice"));
     assert_eq!(cluster.changes, [Change::SessionUp(Arc::clone(&session))]);
     assert_eq!(session.id, SessionId(cluster.index * 4096));
@@ -72,7 +71,6 @@ fn a_conditional_change_needs_the_expected_revision() {
         let also = vec![check, Command::SetRate { session: session.id, rate }];
         Command::Documents(DocumentBatch { ops: vec![log(Collection::Audit, b"{}")], also })
     };
-    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
     assert_matches!(cluster.run(to(session.modified, 5)), Reply::Documents { .. });
     let now = cluster.state.session(session.id).unwrap().modified;
     assert_eq!(
@@ -195,7 +193,7 @@ fn conflicting_or_invalid_operations_are_refused() {
 
 #[test]
 fn a_fixed_address_is_used_by_its_user_only_inside_or_outside_the_range() {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::at_level(1);
     cluster.done(Command::PutSubscriber(subscriber("in", Some("10.0.0.10"))));
     cluster.done(Command::PutSubscriber(subscriber("out", Some("10.0.0.99"))));
     cluster.done(Command::PutSubscriber(subscriber("02:00:00:00:00:09", Some("10.0.1.1"))));
@@ -230,7 +228,7 @@ fn pools_are_tried_in_the_order_of_their_names() {
 
 #[test]
 fn a_known_client_keeps_its_lease_and_address() {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::at_level(1);
     let first = cluster.up(lease(1, b"id", None));
     assert_eq!((first.address, first.username.as_str()), (ip("10.0.1.1"), "02:00:00:00:00:01"));
     assert_eq!(cluster.state.lease_by_client(EAST, b"id", &at(1)), Some(&first));
@@ -259,7 +257,7 @@ fn one_host_has_one_lease() {
         (2, b"id2", None, "10.0.1.2", false), // a different client
     ];
     for &(mac, client_id, wanted, want, replaced) in table {
-        let mut cluster = Cluster::new();
+        let mut cluster = Cluster::at_level(1);
         let old = cluster.up(lease(1, b"id", None));
         let new = cluster.up(lease(mac, client_id, wanted));
         let row = (mac, client_id, wanted);
@@ -272,7 +270,7 @@ fn one_host_has_one_lease() {
 
 #[test]
 fn a_client_with_a_new_mac_replaces_both_conflicting_leases() {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::at_level(1);
     let one = cluster.up(lease(1, b"id", None));
     let two = cluster.up(lease(2, b"id2", None));
     let new = cluster.up(lease(2, b"id", None));

@@ -8,7 +8,7 @@ const FROZEN: &str = include_str!("frozen.txt");
 
 /// Returns a cluster with records of every level 1 kind.
 fn full() -> Cluster {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::at_level(1);
     cluster.done(Command::PutSubscriber(subscriber("fixed", Some("10.0.0.13"))));
     cluster.up(pppoe(1, 1, "fixed"));
     let gone = cluster.up(pppoe(2, 2, "u"));
@@ -84,7 +84,7 @@ fn a_clone_is_unaffected_by_later_entries() {
 
 #[test]
 fn many_records_are_split_into_several_sections() {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::at_level(1);
     for n in 0..1030 {
         let user = subscriber(&format!("u{n:04}"), None);
         let at = UnixMs(0);

@@ -1,11 +1,11 @@
 //! What the reference model does not reach: the upgrade, namesakes, the end of kept leases, and full port blocks.
 
 use super::fixture::*;
-use super::plans::{cluster_at, customer, plan, put};
+use super::plans::{customer, plan, put};
 use crate::State;
 use crate::command::{
-    ChangeTerms, Command, LEVEL_EXACT_OWN_RATE, LEVEL_PLANS, LEVEL_SOURCES, LeaseEdit, LeaseGrant,
-    PppUp, Refusal, SessionOp,
+    ChangeTerms, Command, LEVEL_PLANS, LEVEL_SOURCES, LeaseEdit, LeaseGrant, PppUp, Refusal,
+    SessionOp,
 };
 use model::{
     Authorisation, DownReason, GroupService, Ipv4Net, NatPool, Plan, Pool, Quota, RadiusIdentity,
@@ -38,7 +38,7 @@ fn session(c: &Cluster, id: SessionId) -> &Session {
 
 #[test]
 fn the_upgrade_changes_no_rate_filter_or_restriction() {
-    let mut c = cluster_at(LEVEL_PLANS);
+    let mut c = Cluster::at_level(LEVEL_PLANS);
     c.done(put([plan("gold", 100)]));
     c.done(Command::PutSubscriber(customer("bob", "gold")));
     let late = Terms { filters: vec!["late".to_owned()], ..renewed() };
@@ -72,7 +72,7 @@ fn the_upgrade_changes_no_rate_filter_or_restriction() {
 
 #[test]
 fn any_spelling_finds_a_customer_unless_two_records_differ_only_in_it() {
-    let mut c = cluster_at(LEVEL_SOURCES);
+    let mut c = Cluster::new();
     let ids =
         [(1, "ÄNN "), (2, "änn"), (3, "Änn")].map(|(n, name)| c.up(pppoe(n, n.into(), name)).id);
     let restricted = |c: &Cluster| ids.map(|id| session(c, id).effective.restriction.is_some());
@@ -87,7 +87,7 @@ fn any_spelling_finds_a_customer_unless_two_records_differ_only_in_it() {
 
 #[test]
 fn a_client_can_be_blocked_while_its_lease_has_no_session() {
-    let mut c = cluster_at(LEVEL_SOURCES);
+    let mut c = Cluster::new();
     let first = c.up(lease(1, b"", None));
     c.done(Command::Disconnect { session: first.id, reason: DownReason::IdleTimeout });
     let edit = |edit| Command::EditLease { address: first.address, edit };
@@ -98,7 +98,7 @@ fn a_client_can_be_blocked_while_its_lease_has_no_session() {
 
 #[test]
 fn the_address_of_a_disconnected_client_is_kept_until_its_lease_ends() {
-    let mut c = cluster_at(LEVEL_SOURCES);
+    let mut c = Cluster::new();
     let first = c.up(lease(1, b"", None));
     c.done(Command::Disconnect { session: first.id, reason: DownReason::AdminReset });
     let is_free = |c: &Cluster| {
@@ -118,7 +118,7 @@ fn the_address_of_a_disconnected_client_is_kept_until_its_lease_ends() {
 
 #[test]
 fn a_customers_new_session_takes_its_network_from_the_old_one() {
-    let mut c = cluster_at(LEVEL_SOURCES);
+    let mut c = Cluster::at_level(LEVEL_SOURCES);
     let route: Ipv4Net = "203.0.113.0/29".parse().unwrap();
     for name in ["ann", "bob"] {
         c.done(Command::PutSubscriber(Subscriber {
@@ -140,7 +140,7 @@ fn a_customers_new_session_takes_its_network_from_the_old_one() {
 
 #[test]
 fn a_customers_second_session_waits_for_the_network_since_admission_probes_the_first() {
-    let mut c = cluster_at(crate::LEVEL_SUPPORTED);
+    let mut c = Cluster::new();
     let routes = vec!["203.0.113.0/29".parse().unwrap()];
     c.done(Command::PutSubscriber(Subscriber { routes, ..subscriber("ann", None) }));
     let [first, second] = [1, 2].map(|n| c.up(pppoe(n, n.into(), "ann")).id);
@@ -151,7 +151,7 @@ fn a_customers_second_session_waits_for_the_network_since_admission_probes_the_f
 
 #[test]
 fn a_new_volume_at_a_renewal_counts_from_the_last_report() {
-    let mut c = cluster_at(LEVEL_SOURCES);
+    let mut c = Cluster::new();
     let volume =
         |total_bytes| Terms { quota: Some(Quota { total_bytes, ..Quota::default() }), ..renewed() };
     let id = c.up(dhcp(1, volume(1000), None)).id;
@@ -170,7 +170,7 @@ fn a_new_volume_at_a_renewal_counts_from_the_last_report() {
 
 #[test]
 fn a_pool_without_port_blocks_is_skipped() {
-    let mut c = cluster_at(LEVEL_SOURCES);
+    let mut c = Cluster::new();
     let public = "198.51.100.9-198.51.100.9".parse().unwrap();
     let nat = Some(NatPool { public, ports_per_block: 32_768, extra_blocks: 0, last_port: None });
     c.done(Command::PutPool(Pool {
@@ -193,7 +193,7 @@ fn deactivate(session: SessionId, service: &str) -> Command {
 
 #[test]
 fn a_rate_belongs_to_whoever_set_it_last_even_if_the_numbers_are_equal() {
-    let mut c = cluster_at(LEVEL_EXACT_OWN_RATE);
+    let mut c = Cluster::new();
     let id = c.up(dhcp(1, Terms::default(), None)).id;
     let sources = |c: &mut Cluster| {
         c.state = State::from_sections(c.state.sections()).unwrap();
@@ -212,7 +212,7 @@ fn a_rate_belongs_to_whoever_set_it_last_even_if_the_numbers_are_equal() {
 
 #[test]
 fn a_coas_shared_limit_ends_when_the_accept_says_something_else_about_it() {
-    let mut c = cluster_at(crate::LEVEL_SUPPORTED);
+    let mut c = Cluster::new();
     let id = c.up(dhcp(1, Terms { limit: model::Update::Clear, ..renewed() }, None)).id;
     c.done(coa(id, Terms { limit: model::Update::Set("tower".into()), ..Terms::default() }));
     for (limit, want) in [(model::Update::Clear, Some("tower")), (model::Update::Keep, None)] {
@@ -224,7 +224,7 @@ fn a_coas_shared_limit_ends_when_the_accept_says_something_else_about_it() {
 
 #[test]
 fn an_upload_policy_brings_its_filters_and_its_restriction() {
-    let mut c = cluster_at(LEVEL_SOURCES);
+    let mut c = Cluster::new();
     let blocked = Plan { is_restricted: true, filters: vec!["safe".into()], ..plan("blocked", 1) };
     c.done(put([blocked, plan("gold", 100)]));
     let gold = Terms { plan: Some("gold".into()), ..Terms::default() };
@@ -238,7 +238,7 @@ fn an_upload_policy_brings_its_filters_and_its_restriction() {
 
 #[test]
 fn a_session_with_too_many_services_can_lose_some_but_gain_none() {
-    let mut c = cluster_at(LEVEL_SOURCES);
+    let mut c = Cluster::new();
     let services = |numbers: std::ops::Range<u8>| Terms {
         services: numbers
             .map(|n| Service { text: format!("s{n}"), is_additive: true, ..Service::default() })
@@ -254,7 +254,7 @@ fn a_session_with_too_many_services_can_lose_some_but_gain_none() {
 #[test]
 fn a_deactivation_compares_rates_and_not_their_spelling() {
     for (text, left) in [("turbo(70m)", 0), ("turbo(70000000)", 0), ("turbo(7M)", 1)] {
-        let mut c = cluster_at(LEVEL_SOURCES);
+        let mut c = Cluster::new();
         let turbo = Service { text: "turbo(70M)".into(), is_additive: true, ..Service::default() };
         let id = c.up(dhcp(1, Terms { services: vec![turbo], ..Terms::default() }, None)).id;
         c.done(deactivate(id, text));
@@ -264,7 +264,7 @@ fn a_deactivation_compares_rates_and_not_their_spelling() {
 
 #[test]
 fn a_stop_is_found_by_host_and_by_user_until_it_is_delivered() {
-    let mut c = cluster_at(LEVEL_SOURCES);
+    let mut c = Cluster::new();
     let authorisation = Some(Box::new(Authorisation {
         identity: RadiusIdentity {
             username: "ann".into(),

@@ -1,7 +1,7 @@
 //! Takeover history.
 
 use super::fixture::*;
-use crate::command::{Command, GapNote, LEVEL_HISTORY, Reply};
+use crate::command::{Command, GapNote, Reply};
 use crate::{State, Takeover};
 use model::{Epoch, FenceGap, MoveReason, NodeId};
 use std::assert_matches;
@@ -19,8 +19,8 @@ fn note(epoch: u64) -> Command {
 
 #[test]
 fn a_takeover_records_its_nodes_and_reason_and_later_its_outage() {
-    let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_HISTORY });
+    let mut cluster = Cluster::at_level(1);
+    cluster.done(Command::RaiseLevel { level: crate::command::LEVEL_HISTORY });
     place(&mut cluster, B, 2, MoveReason::OwnerLost);
     cluster.now_s += 10;
     place(&mut cluster, A, 3, MoveReason::Operator);
@@ -49,7 +49,6 @@ fn a_takeover_records_its_nodes_and_reason_and_later_its_outage() {
 #[test]
 fn the_oldest_takeovers_are_evicted() {
     let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_HISTORY });
     let last = u64::try_from(Takeover::KEPT).unwrap() + 4;
     for epoch in 2..=last {
         place(

@@ -1,9 +1,8 @@
 //! L2TP tunnels and their sessions.
 
 use super::fixture::*;
-use crate::command::LEVEL_SUPPORTED;
 use crate::command::tests::l2tp::{agent, change, line};
-use crate::{Command, OpReply, PppUp, Refusal, SessionOp, State, TunnelChange};
+use crate::{OpReply, PppUp, Refusal, SessionOp, State, TunnelChange};
 use model::l2tp::{CallId, Update};
 
 fn login(session: u16) -> SessionOp {
@@ -15,7 +14,6 @@ fn login(session: u16) -> SessionOp {
 /// Returns a cluster whose tunnel has version 10 and 20 calls.
 fn with_tunnel() -> Cluster {
     let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
     assert_eq!(cluster.op(SessionOp::Tunnel(change(0, 10, 20, &[]))), OpReply::Done);
     cluster
 }

@@ -13,8 +13,11 @@ use model::{AgentIds, Authorisation, DownReason, Epoch, RadiusIdentity, SessionI
 const DAY: u32 = 20_000;
 
 fn cluster() -> Cluster {
-    let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_CUSTOMERS });
+    cluster_at(crate::LEVEL_SUPPORTED)
+}
+
+fn cluster_at(level: u32) -> Cluster {
+    let mut cluster = Cluster::at_level(level);
     cluster.now_s = u64::from(DAY) * 86_400 + 80_000;
     cluster
 }
@@ -75,7 +78,7 @@ fn checkpoint(session: SessionId, usage: Usage) -> Command {
 
 #[test]
 fn a_checkpoint_never_decreases_books_nothing_and_ends_with_its_session() {
-    let mut cluster = cluster();
+    let mut cluster = cluster_at(LEVEL_CUSTOMERS);
     let session = cluster.up(pppoe(1, 1, "ann")).id;
     cluster.done(note(DAY, session, counters(5, 500)));
     assert_eq!(cluster.state.checkpoint(session), counters(5, 500), "the mark, at any level");
@@ -107,8 +110,7 @@ fn usage_ages_by_time_from_its_level_on() {
         (LEVEL_CHECKPOINTS, kept + 1, [0, 1]),
     ];
     for row @ (level, later, want) in rows {
-        let mut cluster = cluster();
-        cluster.done(Command::RaiseLevel { level });
+        let mut cluster = cluster_at(level);
         let [gone, returns] = [(1, "ann"), (2, "bob")].map(|(n, name)| {
             let session = cluster.up(pppoe(n, n.into(), name)).id;
             cluster.done(note(DAY, session, counters(1, 1)));
@@ -125,7 +127,6 @@ fn usage_ages_by_time_from_its_level_on() {
 #[test]
 fn one_entry_removes_a_bounded_number_of_aged_subscribers() {
     let mut cluster = cluster();
-    cluster.done(Command::RaiseLevel { level: LEVEL_CHECKPOINTS });
     for n in 0..AGED_MAX + 5 {
         let old = [DayUsage { day: DAY - 365, ..DayUsage::default() }];
         cluster.state.usage.put(format!("u{n}").into(), None, old.into());
