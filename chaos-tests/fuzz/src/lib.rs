@@ -5,6 +5,7 @@
 //! -dict=dictionaries/TARGET.dict` reaches deep paths sooner.
 
 mod agentx_session;
+mod customer_file;
 mod dhcpv4;
 mod dhcpv6;
 mod framing;
@@ -47,6 +48,7 @@ pub const TARGETS: &[Target] = &[
     ("raft_reply", raft_log::reply),
     ("radius_packet", radius_packet::packet),
     ("agentx_subagent", agentx_session::subagent),
+    ("customer_file", customer_file::read),
 ];
 
 /// Runs a target by name.
