@@ -75,7 +75,7 @@ pub(crate) fn files() -> Result<Vec<String>> {
     Ok(paths)
 }
 
-/// Returns the beginnings of the paths from which the crates `names` are built: their directories, those of their
+/// Returns the path prefixes from which the crates `names` are built: their directories, those of their
 /// dependencies, and the lock file.
 pub(crate) fn inputs(crates: &[Crate], names: &[&str]) -> Vec<String> {
     let mut inputs = Vec::from(BUILD_FILES.map(str::to_owned));

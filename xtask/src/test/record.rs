@@ -43,7 +43,7 @@ impl Record {
         Self { dir, crates: Vec::new(), files, commit: String::new() }
     }
 
-    /// Returns the beginnings of the paths on which a step's result depends: its subject or else the crates of its
+    /// Returns the path prefixes on which a step's result depends: its subject or else the crates of its
     /// programs, its further files and the lock file.
     fn input_paths(&self, step: &Step) -> Vec<String> {
         let mut names = Vec::new();

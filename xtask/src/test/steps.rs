@@ -25,7 +25,7 @@ const EVERYTHING: &[&str] = &[""];
 /// The files of the Debian package, apart from the programs and the manual.
 const PACKAGING: &[&str] = &["deploy/", "xtask/src/package", "xtask/src/root_fs.rs"];
 /// The step's name, the kind of host and the Debian release of each further package test. The step `package` has two NICs
-/// and this host's release. ifupdown runs on both releases, because they give it different DHCP clients.
+/// and this host's release.
 const HOSTS: [(&str, &str, &str); 9] = [
     ("package-12-management-nic", "management-nic", "bookworm"),
     ("package-12-ifupdown", "ifupdown", "bookworm"),
@@ -95,7 +95,7 @@ pub(super) struct Step {
     /// The programs that it runs. Their sources are its inputs, unless it has a subject.
     pub(super) programs: &'static [Program],
     pub(super) subject: Option<Subject>,
-    /// The beginnings of the paths of its further inputs.
+    /// The path prefixes of its further inputs.
     pub(super) files: &'static [&'static str],
     work: Work,
 }

@@ -1,7 +1,7 @@
-//! What the slow steps are about, as the beginnings of paths.
+//! The source files that each slow step tests, as path prefixes.
 //!
 //! Nearly every change alters `bngd`, and so would end the passes of all steps that run it. A step with a subject keeps its
-//! pass until one of these files changes. The quick steps have none, and notice what a change breaks elsewhere.
+//! pass until one of these files changes. The unit tests and most short labs have none, and catch faults elsewhere.
 
 /// The files that a step tests, and its own code.
 pub(super) type Subject = &'static [&'static str];
